@@ -430,6 +430,18 @@ fn top_fails_if_no_queried_member_answers() {
     assert!(output.status.code() == Some(3) && stdout(&output).contains("unknown"), "{output:?}");
 }
 
+/// Regression test: when given only an isolated member, `top` said that no member has a leader.
+#[test]
+fn top_does_not_assume_that_unqueried_members_have_no_leader() {
+    let ports = [(); 2].map(|()| port::free().unwrap());
+    let members = format!("initLimit=10\nsyncLimit=5\n{}{}", member_line(1, ports[0]), member_line(2, ports[1]));
+    let service = SdNotifyServerProcess::start_as(1, &members, Stdio::null());
+    let named = stdout(&query("top", &format!("127.0.0.1:{}", ports[0])));
+    assert!(named.contains("No queried member has a leader") && named.contains("--server"), "{named}");
+    // The file gives the address of every member.
+    service.assert_command("top", 0, "No member has a leader");
+}
+
 /// Regression test: `status` and `top` found no problem if unrelated standalone servers were listed together.
 #[tokio::test(flavor = "multi_thread")]
 async fn status_reports_standalone_servers_that_are_listed_together() {

@@ -165,13 +165,15 @@ impl DiagnosticFinding {
 }
 
 /// Returns the problems of the ensemble, most urgent first. The list is empty for a healthy ensemble.
-pub fn diagnose(members: &[MemberDiagnosisInput<'_>]) -> Vec<DiagnosticFinding> {
+///
+/// `has_all_members` is true if `members` is known to include every member of the ensemble.
+pub fn diagnose(members: &[MemberDiagnosisInput<'_>], has_all_members: bool) -> Vec<DiagnosticFinding> {
     let reports = members.iter().filter_map(|member| match member.state {
         MemberQueryOutcome::Reported(report) => Some(report),
         _ => None,
     });
     let reports: Vec<&MemberReport> = reports.collect();
-    let mut findings = availability(members, &reports);
+    let mut findings = availability(members, &reports, has_all_members);
     findings.extend(reports.iter().filter_map(|report| slow_disk(report, &reports)));
     // Skip the lag of a member that is already reported as down or as having a slow disk, which explains the lag.
     let lagging = lagging_members(&reports).filter(|lag| findings.iter().all(|found| found.member != lag.member));
@@ -211,7 +213,11 @@ pub fn merge_locks(reports: &[&MemberReport]) -> Vec<ContendedLockStatus> {
     locks
 }
 
-fn availability(members: &[MemberDiagnosisInput<'_>], reports: &[&MemberReport]) -> Vec<DiagnosticFinding> {
+fn availability(
+    members: &[MemberDiagnosisInput<'_>],
+    reports: &[&MemberReport],
+    has_all_members: bool,
+) -> Vec<DiagnosticFinding> {
     let is_serving = |member: &MemberDiagnosisInput<'_>| match member.state {
         MemberQueryOutcome::Reported(report) => report.has_leader(),
         MemberQueryOutcome::Serving => true,
@@ -249,20 +255,32 @@ fn availability(members: &[MemberDiagnosisInput<'_>], reports: &[&MemberReport])
         };
         findings.push(DiagnosticFinding::new(DiagnosticFindingKind::MemberDown, cause, next_step).about(member.id));
     }
-    if answered > 0 && members.iter().any(|member| member.reports_damage) {
-        findings.push(DiagnosticFinding::new(
-            DiagnosticFindingKind::NoLeader,
-            "No member has a leader, because some may have lost data or have a conflicting history.".to_owned(),
-            "Run `menagerie status` for details, then see \"No safe quorum\" in the book. Do not wipe any member.",
-        ));
-    } else if answered > 0 {
-        findings.push(DiagnosticFinding::new(
-            DiagnosticFindingKind::NoLeader,
-            format!("No member has a leader, so writes are not served; {answered} of {} answered.", members.len()),
-            "Start a majority of the members, and check that they can reach each other's election ports.",
-        ));
-    }
+    findings.extend((answered > 0).then(|| no_leader(members, answered, has_all_members)));
     findings
+}
+
+/// Returns the finding for the case that `answered` of `members` answered, and none of them has a leader.
+fn no_leader(members: &[MemberDiagnosisInput<'_>], answered: usize, has_all_members: bool) -> DiagnosticFinding {
+    let queried = members.len();
+    let (cause, next_step) = if members.iter().any(|member| member.reports_damage) {
+        let subject = if has_all_members { "No member" } else { "No queried member" };
+        (
+            format!("{subject} has a leader, because some may have lost data or have a conflicting history."),
+            "Run `menagerie status` for details, then see \"No safe quorum\" in the book. Do not wipe any member.",
+        )
+    } else if has_all_members {
+        (
+            format!("No member has a leader, so writes are not served; {answered} of {queried} answered."),
+            "Start a majority of the members, and check that they can reach each other's election ports.",
+        )
+    } else {
+        (
+            format!("No queried member has a leader; {answered} of {queried} answered, but there may be others."),
+            "List all members in `menagerie top --server`. Check that a majority is running, and that the members can \
+             reach each other's election ports.",
+        )
+    };
+    DiagnosticFinding::new(DiagnosticFindingKind::NoLeader, cause, next_step)
 }
 
 /// Reports a dispute among the members that have a leader. A member without one serves no clients, and may have left
@@ -554,7 +572,7 @@ mod tests {
 
     fn findings(reports: &[MemberReport]) -> Vec<DiagnosticFinding> {
         let members = reports.iter().map(|it| observation(it.id, MemberQueryOutcome::Reported(it)));
-        diagnose(&members.collect::<Vec<_>>())
+        diagnose(&members.collect::<Vec<_>>(), true)
     }
 
     fn causes(reports: &[MemberReport]) -> Vec<String> {
@@ -679,9 +697,9 @@ mod tests {
     #[test]
     fn missing_leader_is_attributed_to_reported_damage() {
         let mut members = [1, 2].map(|id| observation(Some(id), MemberQueryOutcome::NotServing));
-        assert!(diagnose(&members)[0].next_step.starts_with("Start a majority"));
+        assert!(diagnose(&members, true)[0].next_step.starts_with("Start a majority"));
         members[0].reports_damage = true;
-        let found = diagnose(&members);
+        let found = diagnose(&members, true);
         assert_eq!(found.iter().map(|finding| finding.kind).collect::<Vec<_>>(), [DiagnosticFindingKind::NoLeader]);
         assert!(found[0].cause.contains("lost data") && found[0].next_step.contains("menagerie status"), "{found:?}");
     }
@@ -696,7 +714,7 @@ mod tests {
             ([Serving, Serving, Serving], vec![]),
         ] {
             let members = states.into_iter().zip(1..).map(|(state, id)| observation(Some(id), state));
-            let found = diagnose(&members.collect::<Vec<_>>());
+            let found = diagnose(&members.collect::<Vec<_>>(), true);
             assert_eq!(found.iter().map(|finding| (finding.kind, finding.member)).collect::<Vec<_>>(), expected);
         }
     }

@@ -64,6 +64,9 @@ pub(crate) struct PolledMemberStatus {
     /// Whether the member list, read over this member's session, gives `address` as its client address.
     #[serde(skip)]
     pub(crate) has_listed_address: bool,
+    /// Whether the poll that produced this status had a member list, and queried every member in that list.
+    #[serde(skip)]
+    pub(crate) were_all_members_queried: bool,
     #[serde(flatten, serialize_with = "serialize_load")]
     pub(crate) report: Option<MemberReport>,
 }

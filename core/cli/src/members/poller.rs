@@ -233,6 +233,8 @@ impl EnsemblePoller {
                 members.push(PolledMemberStatus { id: endpoint.id, ..status.clone() });
             }
         }
+        let were_all_members_queried = !self.membership.is_empty()
+            && self.membership.iter().all(|listed| members.iter().any(|member| member.id == Some(listed.id)));
         // Add a row for each listed member that was not queried. Skip this if a queried server's id is unknown, because
         // that server may be such a member.
         if members.iter().all(|member| member.id.is_some()) {
@@ -249,6 +251,7 @@ impl EnsemblePoller {
         let lags: Vec<_> = reports.flat_map(|report| report.learners.iter().copied()).collect();
         for member in &mut members {
             member.lag = lags.iter().copied().find(|lag| Some(lag.id) == member.id);
+            member.were_all_members_queried = were_all_members_queried;
         }
         members.sort_by_key(|member| member.id.unwrap_or(i64::MAX));
         members

@@ -128,7 +128,8 @@ fn diagnose(members: &[PolledMemberStatus]) -> Vec<DiagnosticFinding> {
         MemberDiagnosisInput { id: member.id, state, reports_damage: member.reports_damage }
     });
     let separate = conflicts(members).into_iter().map(DiagnosticFinding::separate_ensembles);
-    separate.chain(diagnosis::diagnose(&observations.collect::<Vec<_>>())).collect()
+    let has_all_members = members.iter().all(|member| member.were_all_members_queried);
+    separate.chain(diagnosis::diagnose(&observations.collect::<Vec<_>>(), has_all_members)).collect()
 }
 
 fn notes(members: &[PolledMemberStatus], reports: &[&MemberReport]) -> Vec<String> {

@@ -18,8 +18,10 @@ pub(super) fn card(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) ->
     // election. Only this member's view of that is available here.
     let knows_of_damage = request.context.damage_explanation().is_some();
     let observations = members.iter().filter_map(|member| observation(member, member.is_this && knows_of_damage));
+    let observations: Vec<_> = observations.collect();
+    let has_all_members = observations.len() == members.len();
     let separate = conflict(request, members).as_deref().map(DiagnosticFinding::separate_ensembles);
-    let findings: Vec<_> = separate.into_iter().chain(diagnose(&observations.collect::<Vec<_>>())).collect();
+    let findings: Vec<_> = separate.into_iter().chain(diagnose(&observations, has_all_members)).collect();
     let unchecked = members.iter().filter(|member| member.report().is_none_or(|report| !report.is_tracking));
     let unchecked = unchecked.map(ConsoleMemberStatus::label).collect::<Vec<_>>().join(", ");
     html! {
