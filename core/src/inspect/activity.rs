@@ -10,6 +10,8 @@ use crate::wire::{HostPort, is_wildcard_host, path};
 
 /// The operation name of a watch event that a client received.
 pub const WATCH_EVENT_OP: &str = "watchEvent";
+/// The operation name of a multi that can write.
+pub const MULTI_OP: &str = "multi";
 
 /// How long a lock must have the same holder, with waiters, before it is reported as stuck, in milliseconds.
 pub const STUCK_LOCK_MS: u64 = 5000;

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::activity::{
-    ActivityReportClientInfo, ContendedLockStatus, MemberReport, SessionTrafficReport, TrafficRates, WATCH_EVENT_OP,
+    ActivityReportClientInfo, ContendedLockStatus, MULTI_OP, MemberReport, SessionTrafficReport, TrafficRates,
+    WATCH_EVENT_OP,
 };
 use super::split::CONFLICT_ADVICE;
 use super::text::duration;
@@ -400,14 +401,26 @@ fn writes_near(paths: &PathTrafficMap<'_>, znode: &str) -> f64 {
     near.map(|(_, traffic)| traffic.rates.writes_per_s).sum()
 }
 
+/// Returns the writes per second of `writer`, to any path. If its session id is hidden, it cannot be identified, so the
+/// result covers all hidden sessions that mostly send multis.
+fn writes_by(reports: &[&MemberReport], writer: &ActivityReportClientInfo) -> f64 {
+    let clients = reports.iter().flat_map(|report| &report.short.clients);
+    let same =
+        clients.filter(|it| it.client.session == writer.session && (writer.session.is_some() || it.op == MULTI_OP));
+    same.map(|activity| activity.rates.writes_per_s).sum()
+}
+
 fn watch_storms(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<DiagnosticFinding> {
     let mut busy: Vec<_> = paths.iter().filter(|(_, it)| it.rates.watch_events_per_s >= MIN_STORM_RATE).collect();
     busy.sort_by(|(_, a), (_, b)| b.rates.watch_events_per_s.total_cmp(&a.rates.watch_events_per_s));
     let storms = busy.into_iter().filter_map(|(&znode, traffic)| {
         let (events, writes) = (traffic.rates.watch_events_per_s, writes_near(paths, znode));
-        // The writes are unknown if they arrive at a member that sent no report.
+        // The writes are unknown if they arrive at a member that sent no report, or if they are part of a multi, which
+        // counts only for the path of its first operation. The writer's total write rate then serves as an estimate.
         let fan_out = (writes > 0.0).then(|| events / writes);
-        if fan_out.is_some_and(|fan_out| fan_out < MIN_STORM_FAN_OUT) {
+        let estimated_writes =
+            if writes > 0.0 { writes } else { traffic.writer.map_or(0.0, |it| writes_by(reports, it)) };
+        if events < MIN_STORM_FAN_OUT * estimated_writes {
             return None;
         }
         let writer = traffic.writer.map(|writer| complete(writer, reports));
@@ -632,6 +645,29 @@ mod tests {
         let expected = "/flags sends 1200 watch events/s to about 60 watchers; the writer is session 0x9 \
                         (10.0.0.9:4242, digest:app).";
         assert_eq!(causes(&reports), [expected]);
+    }
+
+    /// Regression test: a multi counts for the path of its first operation, so a znode that a later operation changed
+    /// seemed to have no writes, and one event per write was reported as a storm.
+    #[test]
+    fn writes_in_a_multi_count_towards_the_fan_out() {
+        for is_hidden in [false, true] {
+            for (writes, expected) in [(600.0, None), (20.0, Some(DiagnosticFindingKind::WatchStorm))] {
+                let mut reports = ensemble();
+                add(&mut reports[0], 9, "/epoch", [0.0, writes, 0.0]);
+                add(&mut reports[1], 1, "/state", [0.0, 0.0, 600.0]);
+                add(&mut reports[2], 2, "/other", [0.0, 600.0, 0.0]);
+                reports[0].short.clients[0].op = "multi".to_owned();
+                reports[1].short.paths[0].writer = Some(session_only(9));
+                if is_hidden {
+                    reports[1].short.paths[0].writer = Some(ActivityReportClientInfo::default());
+                    for activity in reports.iter_mut().flat_map(|report| &mut report.short.clients) {
+                        activity.client.session = None;
+                    }
+                }
+                assert_eq!(findings(&reports).first().map(|finding| finding.kind), expected, "hidden: {is_hidden}");
+            }
+        }
     }
 
     #[test]
