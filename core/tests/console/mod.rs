@@ -8,6 +8,7 @@ mod activity;
 mod browser;
 mod changes;
 mod fixture;
+mod listings;
 mod recipes;
 mod views;
 

@@ -13,6 +13,7 @@ mod transfers;
 
 use std::fmt::Write;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
@@ -25,16 +26,23 @@ use crate::server::ServerContext;
 use table::{AdminCommand, AdminCommandHandler, AdminCommandPrecondition, COMMANDS};
 use transfers::BackupTransferLock;
 
+/// The size up to which a listing is sent without a permit. A connection's write buffer may use as much memory anyway.
+const MAX_SMALL_LISTING_BYTES: usize = 64 << 10;
+/// How long a listing waits for its permit before it fails with status 503.
+const LISTING_PERMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// State shared by all admin commands of one server.
 pub(super) struct AdminCommandRunner {
     context: Arc<ServerContext>,
-    /// Single permit, so that only one response whose size grows with the number of clients is in memory at a time.
+    /// Single permit for all callers but the super user. Bounds the memory of the responses whose size grows with the
+    /// number of clients.
     listing: Arc<Semaphore>,
+    /// The super user's own permit, so that other callers cannot block its listings.
+    super_user_listing: Arc<Semaphore>,
     transfers: BackupTransferLock,
 }
 
-/// The response body of a command whose output grows with the number of clients. Holds the `listing` permit until the
-/// body has been sent.
+/// The response body of a large listing. Holds the listing's permit until the body has been sent.
 struct ResponseBodyWithPermit {
     json: Vec<u8>,
     _permit: OwnedSemaphorePermit,
@@ -51,6 +59,7 @@ impl AdminCommandRunner {
         AdminCommandRunner {
             context: Arc::clone(context),
             listing: Arc::new(Semaphore::new(1)),
+            super_user_listing: Arc::new(Semaphore::new(1)),
             transfers: BackupTransferLock::default(),
         }
     }
@@ -97,12 +106,16 @@ impl AdminCommandRunner {
         let fields = match command.run {
             AdminCommandHandler::Fields(run) => blocking(context, run).await?,
             AdminCommandHandler::List(run) => {
-                let permit = Arc::clone(&self.listing).acquire_owned().await.map_err(AdminError::failed)?;
+                let permit = self.acquire_listing_permit(&request).await?;
                 let list = move |context: &ServerContext| {
                     let json = output::json(command.name, &run(context)?, None);
-                    Ok(ResponseBodyWithPermit { json, _permit: permit })
+                    Ok(if json.len() <= MAX_SMALL_LISTING_BYTES {
+                        Bytes::from(json)
+                    } else {
+                        Bytes::from_owner(ResponseBodyWithPermit { json, _permit: permit })
+                    })
                 };
-                return Ok(response(StatusCode::OK, output::JSON, Bytes::from_owner(blocking(context, list).await?)));
+                return Ok(response(StatusCode::OK, output::JSON, blocking(context, list).await?));
             }
             AdminCommandHandler::SetTraceMask => server::set_trace_mask(context, request.query("traceMask"))?,
             AdminCommandHandler::Action(parameters, parse) => {
@@ -117,6 +130,16 @@ impl AdminCommandRunner {
             AdminCommandHandler::Restore => return restore::handle(context, &self.transfers, request).await,
         };
         Ok(output::success(command.name, &fields))
+    }
+
+    async fn acquire_listing_permit(&self, request: &HttpRequest) -> Result<OwnedSemaphorePermit, AdminError> {
+        let ids = access::identities(&self.context, request).unwrap_or_default();
+        let permits = if ids.iter().any(|id| id.scheme == "super") { &self.super_user_listing } else { &self.listing };
+        let Ok(permit) = tokio::time::timeout(LISTING_PERMIT_TIMEOUT, Arc::clone(permits).acquire_owned()).await else {
+            let message = "another listing of connections or watches is still in progress; try again";
+            return Err(AdminError::new(StatusCode::SERVICE_UNAVAILABLE, message));
+        };
+        permit.map_err(AdminError::failed)
     }
 
     fn index(&self) -> HttpResponse {

@@ -29,7 +29,7 @@ pub(super) enum AdminCommandPrecondition {
 #[derive(Clone, Copy)]
 pub(super) enum AdminCommandHandler {
     Fields(fn(&ServerContext) -> AdminResult),
-    /// A handler whose cost grows with the number of clients. Only one such handler runs at a time.
+    /// A handler whose cost grows with the number of clients. It runs only with a listing permit.
     List(fn(&ServerContext) -> AdminResult),
     /// An operator action, built from the query parameters with the given names. Needs `POST`.
     Action(&'static [&'static str], actions::ParseOperatorActionFn),
