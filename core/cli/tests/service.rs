@@ -402,6 +402,20 @@ fn status_queries_a_member_that_only_a_discovered_member_lists() {
     assert!(stdout(&output).contains(&format!("127.0.0.1:{}", ports[2])), "{output:?}");
 }
 
+/// Regression test: with `leaderServes=no`, `status` waited for a session on the leader until the timeout, and did not
+/// name the cause.
+#[test]
+fn status_names_a_leader_that_serves_no_clients() {
+    let ports = [(); 2].map(|()| port::free().unwrap());
+    let members = member_line(1, ports[0]) + &member_line(2, ports[1]);
+    let settings = format!("initLimit=60\nsyncLimit=60\nleaderServes=no\n{members}");
+    let _running = [1, 2].map(|id| SdNotifyServerProcess::start_as(id, &settings, Stdio::null()));
+    let both = format!("127.0.0.1:{},127.0.0.1:{}", ports[0], ports[1]);
+    run_ok(menagerie().args(["health", "--wait", "60", "--server", &both]));
+    let status = query("status", &both);
+    assert!(status.status.success() && stderr(&status).matches("leaderServes=no").count() == 1, "{status:?}");
+}
+
 /// Regression test: a timeout of 0 was accepted, and made every server look unreachable.
 #[test]
 fn options_reject_a_meaningless_zero() {

@@ -62,6 +62,10 @@ const VERSION: &str = concat!("3.9.5-menagerie-", env!("CARGO_PKG_VERSION"), ", 
 #[doc(hidden)]
 pub const DISK_FULL_NOTICE: &str = "Disk: almost full, writes wait\n";
 
+/// The line that `srvr` and `stat` add on a leader that accepts no client sessions.
+#[doc(hidden)]
+pub const LEADER_SERVES_OFF_NOTICE: &str = "Sessions: refused, leaderServes=no\n";
+
 /// Prefix of the line that `srvr` adds to its "not serving" reply if a member may have lost data, or if this member
 /// refuses the leader's history or membership change.
 #[doc(hidden)]

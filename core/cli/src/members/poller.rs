@@ -290,8 +290,8 @@ async fn query(
             Ok(MemberPollResponse::Menagerie(report)) => return reported(*report),
             other => (other, srvr.await),
         },
-        summary = &mut srvr => match summary.as_ref().ok().cloned().map(SrvrSummary::check_writable) {
-            // The server refuses writes, and opening a session is a write, so do not wait for a session.
+        summary = &mut srvr => match summary.as_ref().ok().cloned().map(SrvrSummary::check_accepts_sessions) {
+            // Waiting for a session would only end in a timeout.
             Some(Err(reason)) if !is_connected => (Err(reason), summary),
             Some(_) => (session.await, summary),
             None => (Err(String::new()), summary),

@@ -4,7 +4,7 @@ use std::io;
 
 use menagerie_core::four_letter::{NOT_SERVING, srvr_field, srvr_zxid};
 use menagerie_core::security::tls::TlsHandshakeFailureReason;
-use menagerie_core::server::{DAMAGE_NOTICE_PREFIX, DISK_FULL_NOTICE};
+use menagerie_core::server::{DAMAGE_NOTICE_PREFIX, DISK_FULL_NOTICE, LEADER_SERVES_OFF_NOTICE};
 
 /// The maximum number of characters of an unexpected answer that are shown.
 const MAX_QUOTED_CHARS: usize = 80;
@@ -19,6 +19,8 @@ pub(crate) struct SrvrSummary {
     pub(super) znodes: Option<u64>,
     pub(super) connections: Option<u64>,
     pub(super) is_disk_full: bool,
+    /// Whether the server is a leader with `leaderServes=no`.
+    refuses_sessions: bool,
 }
 
 /// The reason why `srvr` returned no statistics: the server is not serving, or the query failed.
@@ -88,6 +90,7 @@ impl SrvrSummary {
             znodes: field("Node count").and_then(|count| count.parse().ok()),
             connections: field("Connections").and_then(|count| count.parse().ok()),
             is_disk_full: answer.contains(DISK_FULL_NOTICE),
+            refuses_sessions: answer.contains(LEADER_SERVES_OFF_NOTICE),
         })
     }
 
@@ -100,6 +103,14 @@ impl SrvrSummary {
             return Err("in read-only mode, because it has no leader".to_owned());
         }
         Ok(self)
+    }
+
+    /// Fails with the reason if the server cannot open a session. Opening a session is a write.
+    pub(super) fn check_accepts_sessions(self) -> Result<(), String> {
+        if self.check_writable()?.refuses_sessions {
+            return Err("this leader accepts no sessions, because it has leaderServes=no".to_owned());
+        }
+        Ok(())
     }
 }
 

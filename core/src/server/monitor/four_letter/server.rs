@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use crate::server::context::connection_stats::ConnectionStats;
 use crate::server::monitor::node_count;
-use crate::server::{DISK_FULL_NOTICE, ServerContext, VERSION};
+use crate::server::{DISK_FULL_NOTICE, LEADER_SERVES_OFF_NOTICE, ServerContext, VERSION};
 
 pub(crate) fn srvr(context: &ServerContext) -> String {
     heading(context) + &summary(context)
@@ -27,10 +27,12 @@ pub(super) fn summary(context: &ServerContext) -> String {
         Some("leader") => format!("Proposal sizes last/min/max: {}/{}/{}\n", sizes.last(), sizes.min(), sizes.max()),
         _ => String::new(),
     };
+    let refuses_sessions = context.mode() == Some("leader") && !context.config.quorum.leader_serves;
+    let sessions = if refuses_sessions { LEADER_SERVES_OFF_NOTICE } else { "" };
     let disk = if metrics.disk_is_full.load(Ordering::Relaxed) { DISK_FULL_NOTICE } else { "" };
     format!(
         "Latency min/avg/max: {}/{:?}/{}\nReceived: {}\nSent: {}\nConnections: {}\nOutstanding: {}\nZxid: {}\n\
-         Mode: {}\nNode count: {}\n{proposals}{disk}",
+         Mode: {}\nNode count: {}\n{proposals}{sessions}{disk}",
         latency.min,
         latency.average,
         latency.max,
