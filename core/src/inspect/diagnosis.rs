@@ -440,8 +440,9 @@ fn busy_clients(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Di
     let mut clients: Vec<&SessionTrafficReport> = reports.iter().flat_map(|report| &report.short.clients).collect();
     clients.sort_by(|a, b| b.rates.requests_per_s.total_cmp(&a.rates.requests_per_s));
     let rate = |rank: usize| clients.get(rank).map_or(0.0, |client| client.rates.requests_per_s);
-    let outliers = (1..=MAX_PER_RULE).find(|&count| rate(count - 1) >= OUTLIER_FACTOR * rate(count)).unwrap_or(0);
-    let findings = clients.iter().take(outliers).filter_map(|activity| {
+    // Take the largest group of outliers, so that a much busier client does not hide a polling one.
+    let outliers = (1..=MAX_PER_RULE).rfind(|&count| rate(count - 1) >= OUTLIER_FACTOR * rate(count)).unwrap_or(0);
+    let findings = clients.iter().take(outliers).enumerate().filter_map(|(rank, activity)| {
         let (requests, op, client) = (activity.rates.requests_per_s, &activity.op, describe(&activity.client));
         let share = requests / total.max(requests);
         let polled = activity.path.as_deref().filter(|znode| is_polling(activity, znode, paths));
@@ -449,7 +450,7 @@ fn busy_clients(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Di
         let (kind, cause, advice) = if let Some(znode) = polled.filter(|_| share >= 0.1) {
             let cause = format!("{znode} is polled by {client}: {load}.");
             (DiagnosticFindingKind::PollingClient, cause, "Make the client set a watch instead.")
-        } else if outliers == 1 && requests >= MIN_HEAVY_RATE && share >= 0.5 {
+        } else if rank == 0 && requests >= OUTLIER_FACTOR * rate(1) && requests >= MIN_HEAVY_RATE && share >= 0.5 {
             let under = activity.path.as_ref().map_or_default(|prefix| format!(" under {prefix}"));
             let cause = format!("Most requests come from {client}{under}: {load}.");
             (DiagnosticFindingKind::HeavyClient, cause, "Check whether this load is intended.")
@@ -607,6 +608,7 @@ mod tests {
     fn polling_client_is_named_with_its_path_and_rate() {
         let mut reports = ensemble();
         add(&mut reports[0], 1, "/other", [100.0, 0.0, 0.0]);
+        reports[0].short.paths[0].is_subtree = true;
         add(&mut reports[1], 7, "/config", [900.0, 0.0, 0.0]);
         let expected =
             "/config is polled by session 0x7 (10.0.0.7:4242, digest:app): 900 getData/s, 90% of all requests.";
@@ -616,6 +618,19 @@ mod tests {
         // A client that reads each new version a few times does not poll.
         (10..20).for_each(|number| add(&mut reports[0], number, "/config", [0.0, 20.0, 0.0]));
         assert_eq!(causes(&reports), [""; 0]);
+    }
+
+    /// Regression test: only the smallest group of outliers was checked, so a much busier client hid a polling one.
+    #[test]
+    fn busier_client_does_not_hide_a_polling_client() {
+        use DiagnosticFindingKind::{HeavyClient, PollingClient};
+        for (rate, expected) in [(900.0, vec![PollingClient]), (1500.0, vec![PollingClient, HeavyClient])] {
+            let mut reports = ensemble();
+            add(&mut reports[0], 1, "/app", [rate, 0.0, 0.0]);
+            reports[0].short.paths[0].is_subtree = true;
+            add(&mut reports[1], 2, "/config", [200.0, 0.0, 0.0]);
+            assert_eq!(findings(&reports).iter().map(|finding| finding.kind).collect::<Vec<_>>(), expected);
+        }
     }
 
     #[test]
