@@ -169,7 +169,8 @@ async fn dead_letters_are_shown_with_their_queue() {
     let layouts = [
         ("/curator", "/curator-dead", "queue-0000000000"),
         ("/plain", "/plain-dead", "entry-100-0000000000"),
-        ("/kazoo", "/kazoo/dead", "entry-100-0000000000"),
+        // A dead letter gets a GUID if its name is taken.
+        ("/kazoo", "/kazoo/dead", "entry-100-0000000000-6e9aa6d4-ce46-48a8-b3f0-2433fbe0b457"),
         ("/native", "/native/dead", NATIVE_ITEM),
     ];
     // `/plain` is missing, as after `deleteall /plain`.

@@ -102,6 +102,9 @@ impl ContenderName {
 
 /// Returns the framework that uses `name` for a queue item, or `None` if it is not an item name.
 pub(super) fn item_framework(name: &str) -> Option<DetectedRecipeLibrary> {
+    // A dead letter gets the suffix `-<uuid>` if an older one has its name.
+    let parts = name.split_at_checked(name.len().saturating_sub(37));
+    let name = parts.filter(|(_, suffix)| suffix.strip_prefix('-').is_some_and(is_guid)).map_or(name, |(item, _)| item);
     let ends_in_sequence = |rest: &str| rest.len() >= 10 && rest.get(rest.len() - 10..).and_then(position).is_some();
     if name.strip_prefix("queue-").is_some_and(ends_in_sequence) {
         return Some(DetectedRecipeLibrary::Curator);
