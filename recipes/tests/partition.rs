@@ -501,17 +501,23 @@ async fn unusable_item_does_not_stop_the_member() -> TestResult {
 /// The lock znode of a failed attempt cannot be deleted, so each further attempt would add another one.
 #[tokio::test]
 async fn retries_of_an_unusable_item_do_not_accumulate_znodes() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let names = ["shards", "shards/items", "shards/items/shard-00", "shards/items/shard-00/x-0000000000"];
-    let [path, _, item, _] = create_znodes(&service, names).await?;
-    service.set_permissions(&item, "crwa").await?;
-    let shares = join_immediately(&client, &path, "a", 1).await?;
-    wait_for_children(&service, &item, 2).await?;
-    for _ in 0..3 {
-        skip_time(Duration::from_secs(1)).await?;
-        assert_eq!(service.children(&item).await?.len(), 2);
+    for foreign in ["x-0000000000", "leases"] {
+        let (service, client) = start_with_client().await?;
+        let [path, _, item] = create_znodes(&service, ["shards", "shards/items", "shards/items/shard-00"]).await?;
+        service.create_znode(&format!("{item}/{foreign}")).await?;
+        service
+            .create_znode(&format!("{item}/{foreign}/_c_00000000-0000-4000-8000-000000000000-lease-0000000000"))
+            .await?;
+        service.set_permissions(&item, "crwa").await?;
+        let shares = join_immediately(&client, &path, "a", 1).await?;
+        wait_for_children(&service, &item, 2).await?;
+        for _ in 0..3 {
+            skip_time(Duration::from_secs(1)).await?;
+            assert_eq!(service.children(&item).await?.len(), 2, "{foreign}");
+        }
+        soon("the member leaves", shares.leave()).await??;
     }
-    Ok(soon("the member leaves", shares.leave()).await??)
+    Ok(())
 }
 
 #[tokio::test]

@@ -21,7 +21,7 @@ use crate::guard::monitor::GuardLossPolicy;
 use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::AcquireOptions;
-use crate::wait_queue::queue::contenders;
+use crate::wait_queue::queue::{contenders, reject_semaphore};
 
 /// The options that apply to all items of one member.
 #[derive(Debug)]
@@ -125,6 +125,7 @@ impl PartitionItemLockTask {
                     // Check with a read first. Otherwise each retry would create a znode that may not be deletable.
                     let names = children_or_empty(&self.client, &options.path).await?;
                     contenders(&LockNaming::Curator, &options.path, names)?;
+                    reject_semaphore(&self.client, &options.path).await?;
                 }
                 options.wait(LockNaming::Curator).await
             };

@@ -345,7 +345,7 @@ pub(crate) fn lease_number(name: &str) -> Option<SequenceNumber> {
 ///
 /// A semaphore in turn checks its path for the contenders of a lock or an election. Both sides check after creating
 /// their znode, so at least one sees the other.
-async fn reject_semaphore(client: &Client, directory: &str) -> Result<(), Error> {
+pub(crate) async fn reject_semaphore(client: &Client, directory: &str) -> Result<(), Error> {
     let names = children_or_empty(client, &path::join(directory, LEASES)).await?;
     let leases = names.iter().filter(|name| lease_number(name).is_some());
     reject_foreign_names(directory, leases.map(|name| format!("{LEASES}/{name}")).collect())
