@@ -338,7 +338,7 @@ async fn migration_starts_over_if_its_records_are_deleted() -> TestResult {
         };
         let (applied, ()) = during_partition(&proxy, &client, both.apply(), reset).await?;
         assert_eq!(applied?, ["1", "2"], "{deleted}");
-        assert!(other.exists(&shelf).await?.is_some());
+        assert!(client.exists(&shelf).await?.is_some());
         assert_eq!(both.apply().await?, NO_STEPS);
     }
     Ok(())

@@ -269,6 +269,7 @@ async fn publisher_that_may_not_read_its_receipt_still_trims() -> TestResult {
     let topic = Topic::<i32>::at(&path).retention(TopicRetentionPolicy::Last(2));
     for number in 0..5 {
         topic.clone().on(&publisher).publish(&number).await?;
+        client.sync(&path).await?;
         assert!(topic.clone().on(&client).len().await? <= 2, "after message {number}");
     }
     Ok(())

@@ -17,8 +17,8 @@
 //!   one process. [Multiple permits](Semaphore::acquire_many) are granted atomically, so two large requests cannot
 //!   deadlock with partial grants.
 //! * **Failures.** Permits are released when their holder's session ends, and a new session does not get them back. A
-//!   disconnected holder is notified through [`HeldResource::lost`](crate::HeldResource::lost). Lost replies are
-//!   handled transparently, because each permit's znode has a GUID in its name. If a [shared
+//!   disconnected holder is notified through [`HeldResource::lost`](crate::HeldResource::lost). Acquiring and
+//!   releasing handle lost replies, because each permit's znode has a GUID in its name. If a [shared
 //!   limit](SemaphoreLimit::Shared) is lowered, held permits stay valid, and new ones are granted once enough have been
 //!   released.
 //! * **Fencing.** Use [`SemaphorePermit::fenced`] for writes to znodes. A permit's [token](crate::HeldResource::token)
@@ -28,7 +28,8 @@
 //!   and held permits are `<path>/leases/_c_<uuid>-lease-<sequence>`, all ephemeral sequential. A fixed limit is stored
 //!   in the data of `<path>`, in decimal. A shared limit is stored as 4 big-endian bytes, as in Curator's
 //!   `SharedCount`. A lease's UUID has version 8, which distinguishes it from a lease that a Curator contender creates
-//!   while it is still waiting.
+//!   while it is still waiting. [`Semaphore::resize`] briefly creates a child `_r_<uuid>` of the limit's znode, which
+//!   therefore must not be ephemeral.
 //! * **Testing.** Tested with lost replies, session expiry, and disconnects and cancellation at every await point. Also
 //!   tested alongside Curator processes that get killed.
 
