@@ -81,6 +81,44 @@ pub(super) fn load(
     log_dir: &Path,
     options: &StorageRecoveryOptions,
 ) -> Result<RecoveredData, Error> {
+    let (mut data, required_end, ends) = replay_newest(disk, snap_dir, log_dir, options)?;
+    check_no_gap(log_dir, &data.report.gaps)?;
+    if data.last_zxid < required_end {
+        return Err(Error::LostTail { dir: log_dir.to_owned(), last: data.last_zxid, expected: required_end });
+    }
+    let report = &mut data.report;
+    for path in report.snapshot.iter().map(|snapshot| &snapshot.path).chain(ends.iter().map(|(path, _)| path)) {
+        disk.sync_file(path).map_err(Error::io("sync", path))?;
+    }
+    handle_log_ends(disk.as_ref(), &ends, report)?;
+    Ok(data)
+}
+
+/// Reads the same snapshot and logs as [`recover`], without modifying the disk. A server may be using the directories.
+///
+/// Also returns the zxid that recovery must reach. [`recover`] would fail if the data ends before that zxid, or if the
+/// report lists a gap.
+///
+/// # Errors
+/// Returns the other errors of [`recover`].
+pub fn recover_read_only(
+    disk: &Arc<dyn Disk>,
+    snap_dir: &Path,
+    log_dir: &Path,
+    options: &StorageRecoveryOptions,
+) -> Result<(RecoveredData, Zxid), Error> {
+    check_file_locations(disk.as_ref(), snap_dir, log_dir)?;
+    replay_newest(disk, snap_dir, log_dir, options).map(|(data, required_end, _)| (data, required_end))
+}
+
+/// Loads the newest readable snapshot and replays the log after it, even across gaps. Also returns the zxid that the
+/// data must reach, and how each log file ended.
+fn replay_newest(
+    disk: &Arc<dyn Disk>,
+    snap_dir: &Path,
+    log_dir: &Path,
+    options: &StorageRecoveryOptions,
+) -> Result<(RecoveredData, Zxid, LogFileEndStates), Error> {
     let mut report = RecoveryReport::default();
     let has_logs = !log_files(disk.as_ref(), log_dir)?.is_empty();
     let image = match load_snapshot(disk.as_ref(), snap_dir, None, options, &mut report)? {
@@ -93,16 +131,7 @@ pub(super) fn load(
     let expected = expected_zxids(disk.as_ref(), snap_dir, &report)?;
     let log = open_log(disk, &image, log_dir, options)?.expecting(expected.ends.clone());
     let (replay, ends) = replay_log(image, log, &mut report)?;
-    check_no_gap(log_dir, &report.gaps)?;
-    if replay.tree.last_zxid() < expected.last() {
-        let (dir, last) = (log_dir.to_owned(), replay.tree.last_zxid());
-        return Err(Error::LostTail { dir, last, expected: expected.last() });
-    }
-    for path in report.snapshot.iter().map(|snapshot| &snapshot.path).chain(ends.iter().map(|(path, _)| path)) {
-        disk.sync_file(path).map_err(Error::io("sync", path))?;
-    }
-    handle_log_ends(disk.as_ref(), &ends, &mut report)?;
-    Ok(replay.finish(report))
+    Ok((replay.finish(report), expected.last(), ends))
 }
 
 /// Deletes the logs without transactions that are named after a zxid beyond the end of `data`. Call this only after all
@@ -228,7 +257,7 @@ fn replay_until_damage(
 /// Loads the snapshot `file` and, if `log_dir` is given, replays the later transactions from its logs.
 ///
 /// Unlike [`recover`], this does not modify the disk and does not fall back to another snapshot. If there are
-/// watermarks next to `file`, they are used to find gaps between epochs.
+/// watermarks next to `file`, they are used to find gaps between epochs. So are the zxids in `expected`.
 ///
 /// # Errors
 /// Returns [`Error::Corrupt`] if the snapshot or a log is corrupt, or [`Error::Io`]. Unlike in [`recover`], a gap in
@@ -237,6 +266,7 @@ pub fn recover_from_snapshot(
     disk: &Arc<dyn Disk>,
     file: &SnapshotFile,
     log_dir: Option<&Path>,
+    expected: &[Zxid],
     options: &StorageRecoveryOptions,
 ) -> Result<RecoveredData, Error> {
     let image = try_snapshot(disk.as_ref(), file, options)?;
@@ -245,7 +275,7 @@ pub fn recover_from_snapshot(
         return Ok(LogReplay::without_log(image).finish(report));
     };
     let marks = DurableZxidWatermarks::read(disk.as_ref(), file.path.parent().unwrap_or(log_dir))?;
-    let log = open_log(disk, &image, log_dir, options)?.expecting(marks.ends);
+    let log = open_log(disk, &image, log_dir, options)?.expecting([&marks.ends, expected].concat());
     let (replay, ends) = replay_log(image, log, &mut report)?;
     for (path, end) in &ends {
         if let LogFileEndState::Torn { offset, reason } = end {
@@ -285,6 +315,25 @@ pub fn state_at(
     Ok(BackupContents { tree: replay.tree, sessions: replay.sessions })
 }
 
+/// Returns the zxids that the log must contain if recovery skips the snapshots `skipped` and starts from an older one.
+///
+/// # Errors
+/// Returns [`Error::Io`].
+pub fn skipped_snapshot_zxids(
+    disk: &dyn Disk,
+    skipped: impl IntoIterator<Item = SnapshotFile>,
+) -> Result<Vec<Zxid>, Error> {
+    let mut zxids = Vec::new();
+    for file in skipped {
+        // An incomplete snapshot is no evidence of a loss: ZooKeeper leaves one if it crashes during a SNAP sync,
+        // before it has acknowledged the snapshot.
+        if file.zxid.counter() != 0 && snapshot::appears_complete(disk, &file)? {
+            zxids.push(file.zxid);
+        }
+    }
+    Ok(zxids)
+}
+
 type LogFileEndStates = Vec<(PathBuf, LogFileEndState)>;
 
 fn empty_image(options: &StorageRecoveryOptions) -> LoadedSnapshotImage {
@@ -305,12 +354,9 @@ fn open_log(
 /// Returns the zxids that the server is known to have had: the watermarks, and the skipped snapshots' zxids.
 fn expected_zxids(disk: &dyn Disk, snap_dir: &Path, report: &RecoveryReport) -> Result<DurableZxidWatermarks, Error> {
     let mut expected = DurableZxidWatermarks::read(disk, snap_dir)?;
-    for file in report.skipped_snapshots.iter().filter_map(|(path, _)| SnapshotFile::from_path(path)) {
-        // An incomplete snapshot is no evidence of a loss: ZooKeeper leaves one if it crashes during a SNAP sync,
-        // before it has acknowledged the snapshot.
-        if file.zxid.counter() != 0 && snapshot::appears_complete(disk, &file)? {
-            expected.raise(file.zxid);
-        }
+    let skipped = report.skipped_snapshots.iter().filter_map(|(path, _)| SnapshotFile::from_path(path));
+    for zxid in skipped_snapshot_zxids(disk, skipped)? {
+        expected.raise(zxid);
     }
     Ok(expected)
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use menagerie_core::server::{ServerConfig, ServerError};
 use menagerie_core::storage::{
-    Disk, LogFileEndState, LogReader, RealDisk, RecoveredData, StorageRecoveryOptions, check_no_pending_snapshot,
-    log_files, min_last_zxid, recover_from_snapshot, snapshot_files,
+    Disk, Error, LogFileEndState, LogReader, RealDisk, RecoveredData, StorageRecoveryOptions,
+    check_no_pending_snapshot, log_files, min_last_zxid, recover_read_only,
 };
 use menagerie_core::wire::Zxid;
 
@@ -16,7 +16,7 @@ use menagerie_core::wire::Zxid;
 /// with which Menagerie will replace the data files at its next start.
 ///
 /// # Errors
-/// If no snapshot can be recovered, describes the pending one, the error for the newest one, or that there is none.
+/// If no tree can be recovered, describes the pending snapshot, the recovery error, or that there is no snapshot.
 pub(super) fn recover(config: &ServerConfig) -> Result<(RecoveredData, Option<String>), String> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let [snapshots, logs] = [&config.data_dir, &config.data_log_dir].map(|directory| directory.join("version-2"));
@@ -25,18 +25,15 @@ pub(super) fn recover(config: &ServerConfig) -> Result<(RecoveredData, Option<St
     // Read the durable zxid before the log, because a running server raises it only after it has written the log.
     let durable = min_last_zxid(disk.as_ref(), &snapshots).map_err(|error| error.to_string())?;
     let pending = check_no_pending_snapshot(disk.as_ref(), &snapshots).err().map(|error| error.to_string());
-    let mut newest = None;
-    for file in snapshot_files(disk.as_ref(), &snapshots).map_err(|error| error.to_string())?.iter().rev() {
-        match recover_from_snapshot(&disk, file, Some(&logs), &options) {
-            Ok(recovered) => {
-                let loss = pending.or_else(|| describe_loss(&recovered, durable));
-                return Ok((recovered, loss));
-            }
-            // Try an older snapshot: a running server may still be writing this one, or may have purged it.
-            Err(error) => newest = newest.or_else(|| Some(ServerError::from(error).to_string())),
+    let reason = match recover_read_only(&disk, &snapshots, &logs, &options) {
+        Ok((recovered, required_end)) if recovered.report.snapshot.is_some() => {
+            let loss = pending.or_else(|| describe_loss(&recovered, required_end.max(durable.unwrap_or_default())));
+            return Ok((recovered, loss));
         }
-    }
-    Err(pending.or(newest).unwrap_or_else(|| format!("there is no snapshot in {}", snapshots.display())))
+        Ok(_) | Err(Error::NoSnapshot { .. }) => format!("there is no snapshot in {}", snapshots.display()),
+        Err(error) => ServerError::from(error).to_string(),
+    };
+    Err(pending.unwrap_or(reason))
 }
 
 /// Checks that a member can start from its files without losing transactions, and returns its data. A log gap before
@@ -69,13 +66,16 @@ pub(super) fn check_log_header(config: &ServerConfig) -> Result<(), String> {
     Ok(())
 }
 
-/// Describes the first gap in the log after the snapshot, or else a log that ends before the zxid `durable`.
-fn describe_loss(recovered: &RecoveredData, durable: Option<Zxid>) -> Option<String> {
-    if let Some(gap) = recovered.report.gaps.first() {
-        return Some(format!("the log has a gap between {} and {}", gap.after, gap.before));
-    }
-    let end = durable.filter(|end| *end > recovered.last_zxid)?;
-    Some(format!("the log ends at {}, but the server had logged transactions up to {end}", recovered.last_zxid))
+/// Describes the first gap in the log after the snapshot, or else a log that ends before the zxid `end`. Also names
+/// the skipped snapshots, which may hold the missing transactions.
+fn describe_loss(recovered: &RecoveredData, end: Zxid) -> Option<String> {
+    let (report, last) = (&recovered.report, recovered.last_zxid);
+    let loss = match report.gaps.first() {
+        Some(gap) => format!("the log has a gap between {} and {}", gap.after, gap.before),
+        None if last < end => format!("the log ends at {last}, but the server had logged transactions up to {end}"),
+        None => return None,
+    };
+    Some(report.skipped_snapshots.iter().fold(loss, |text, (_, error)| format!("{text}; skipped a snapshot: {error}")))
 }
 
 #[cfg(test)]
@@ -120,6 +120,42 @@ pub(super) mod tests {
             std::fs::write(home.path().join("version-2/install.50"), b"").unwrap();
             let reason = check(&config).map(drop).unwrap_err();
             assert!(reason.contains("install.50"), "{reason}");
+        }
+    }
+
+    /// Regression test: after an I/O error in the newest snapshot, the check passed with an older one. Recovery does
+    /// not fall back in that case, so `migrate --apply` stopped a healthy member that then could not start.
+    #[test]
+    fn io_error_in_the_newest_snapshot_fails_the_check() {
+        let (home, config) = member_with_files(&["snapshot.4b"]);
+        let newest = home.path().join("version-2/snapshot.50");
+        // Unlike a missing permission, a link to itself causes an error for root too.
+        std::os::unix::fs::symlink(&newest, &newest).unwrap();
+        let reason = check(&config).map(drop).unwrap_err();
+        assert!(reason.contains("snapshot.50"), "{reason}");
+    }
+
+    #[test]
+    fn log_in_the_snapshot_directory_fails_the_check() {
+        let ((_home, config), (logs, _)) = (member_with_files(&["snapshot.4b", "log.4d"]), member_with_files(&[]));
+        let reason = check(&ServerConfig { data_log_dir: logs.path().to_owned(), ..config }).map(drop).unwrap_err();
+        assert!(reason.contains("belong in dataLogDir"), "{reason}");
+    }
+
+    /// Regression test: the check passed with an older snapshot although the log did not reach the corrupt one.
+    #[test]
+    fn log_must_reach_a_corrupt_snapshot_that_is_complete() {
+        for (name, is_complete, is_recoverable) in
+            [("snapshot.4e", true, true), ("snapshot.50", false, true), ("snapshot.50", true, false)]
+        {
+            let (home, config) = member_with_files(&["snapshot.4b", "log.28", "log.4d"]);
+            let directory = home.path().join("version-2");
+            let mut bytes = std::fs::read(directory.join("snapshot.4b")).unwrap();
+            bytes[100] ^= 1;
+            std::fs::write(directory.join(name), if is_complete { &bytes } else { &bytes[..200] }).unwrap();
+            let checked = check(&config).map(drop);
+            assert_eq!(checked.is_ok(), is_recoverable, "{name}: {checked:?}");
+            assert!(checked.err().is_none_or(|reason| reason.contains(name)));
         }
     }
 

@@ -11,7 +11,7 @@ use menagerie_core::storage::snapshot::SnapshotReader;
 use menagerie_core::storage::{
     DirLock, Disk, Error, LogIterator, LogReader, RealDisk, SnapshotFile, WATERMARKS_FILE, base_snapshot,
     check_file_locations, check_no_pending_snapshot, commit_marker, durable_zxids, forget_history, lock, log_files,
-    logs_to_truncate, snapshot_files,
+    logs_to_truncate, skipped_snapshot_zxids, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::txn::DIGEST_VERSION;
@@ -222,7 +222,10 @@ fn check_replay(
     if base >= to {
         return Ok(());
     }
-    let durable = durable_zxids(tool.disk.as_ref(), snap_dir)?;
+    let mut durable = durable_zxids(tool.disk.as_ref(), snap_dir)?;
+    let mut skipped = snapshot_files(tool.disk.as_ref(), snap_dir)?;
+    skipped.retain(|file| base < file.zxid && file.zxid <= to);
+    durable.extend(skipped_snapshot_zxids(tool.disk.as_ref(), skipped)?);
     let mut log = LogIterator::from_zxid(&tool.disk, dir, base.next(), max_buffer)?.expecting(durable);
     while let Some(entry) = log.next_entry()? {
         entry.decode()?;
@@ -430,6 +433,27 @@ mod tests {
         write_snapshot(&disk, dir, &large);
         let refused = plan_to(&disk, 5).err().map_or_default(|failure| failure.to_string());
         assert!(refused.contains("snapshot.4") && refused.contains("--max-buffer"), "{refused}");
+    }
+
+    /// Regression test: a zxid in a later epoch was accepted although only a corrupt snapshot had the end of the
+    /// earlier epoch. The server then refused to start.
+    #[test]
+    fn gap_that_only_a_corrupt_snapshot_covers_is_refused() {
+        let (disk, dir, mut tree) = (MemDisk::new(), Path::new(DIR), DataTree::new());
+        disk.create_dir_all(dir).unwrap();
+        write_snapshot(&disk, dir, &tree);
+        let (before, after) = (Zxid::new(1, 1).0, Zxid::new(2, 1).0);
+        write_log(Arc::new(disk.clone()), dir, [before, after, after + 1].map(|zxid| (zxid, Txn::Error { err: -101 })));
+        apply(&mut tree, Zxid::new(1, 9), &Txn::Error { err: -101 });
+        let path = write_snapshot(&disk, dir, &tree);
+        let mut bytes = disk.contents(&path).unwrap();
+        disk.insert_file(&path, &bytes[..200]);
+        assert!(plan_to(&disk, after).is_ok(), "an incomplete snapshot is no evidence of a loss");
+        bytes[100] ^= 1;
+        disk.insert_file(&path, &bytes);
+        assert!(plan_to(&disk, before).is_ok());
+        let refused = plan_to(&disk, after).err().map_or_default(|failure| failure.to_string());
+        assert!(refused.contains("has a gap between 0x100000001 and 0x200000001"), "{refused}");
     }
 
     /// Regression test: after a failed stat, the watermark file was left out of the backup but still removed.

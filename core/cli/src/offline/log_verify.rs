@@ -42,8 +42,7 @@ struct TxnLogVerifyState {
     snapshot: Option<Zxid>,
     /// The highest zxid seen so far, in the newest snapshot's name or in a log record.
     reached: Zxid,
-    /// The zxids that the server recorded as durable, in ascending order and at most one per epoch. The log must reach
-    /// them. Empty if only ZooKeeper has used the directory.
+    /// The zxids that the log must contain: the watermarks, and the zxids of corrupt snapshots newer than `snapshot`.
     durable: Vec<Zxid>,
     /// The zxid that the log must reach for a server to start without reporting a loss.
     required_end: Option<Zxid>,
@@ -61,9 +60,12 @@ impl TxnLogVerifyState {
         };
         // Read the durable zxids before the log. A running server raises them only after it has written the log, so
         // they cannot be ahead of an intact log that is read later.
-        let durable = storage::durable_zxids(disk, &directory)?;
+        let mut durable = storage::durable_zxids(disk, &directory)?;
         let required_end = storage::min_last_zxid(disk, &directory)?;
-        let snapshot = newest_snapshot(disk, &directory, options.limits.max_buffer)?;
+        let files = storage::snapshot_files(disk, &directory)?;
+        let (snapshot, skipped) = newest_intact_snapshot(disk, files, options.limits.max_buffer)?;
+        let required_end = required_end.max(skipped.iter().copied().max());
+        durable.extend(skipped);
         Ok(Self { snapshot, reached: snapshot.unwrap_or_default(), durable, required_end, ..Self::default() })
     }
 
@@ -172,39 +174,43 @@ fn verify_directory(
     Ok(is_intact)
 }
 
-/// Returns the zxid of the newest intact snapshot in `directory`.
-fn newest_snapshot(disk: &dyn Disk, directory: &Path, max_length: usize) -> Result<Option<Zxid>, OfflineToolError> {
-    for file in storage::snapshot_files(disk, directory)?.iter().rev() {
-        if is_intact_snapshot(disk, file, max_length)? {
-            return Ok(Some(file.zxid));
+/// Returns the zxid of the newest intact snapshot among `files`, which are in ascending order. Also returns the zxids
+/// that the log must contain because newer snapshots are corrupt.
+pub(super) fn newest_intact_snapshot(
+    disk: &dyn Disk,
+    files: Vec<SnapshotFile>,
+    max_length: usize,
+) -> Result<(Option<Zxid>, Vec<Zxid>), Error> {
+    let (mut newest, mut skipped) = (None, Vec::new());
+    for file in files.into_iter().rev() {
+        if is_intact_snapshot(disk, &file, max_length)? {
+            newest = Some(file.zxid);
+            break;
         }
+        skipped.push(file);
     }
-    Ok(None)
+    Ok((newest, storage::skipped_snapshot_zxids(disk, skipped)?))
 }
 
-/// Returns whether a snapshot is complete, and has valid checksums, structure and name. Reads the whole file.
-pub(super) fn is_intact_snapshot(
-    disk: &dyn Disk,
-    file: &SnapshotFile,
-    max_length: usize,
-) -> Result<bool, OfflineToolError> {
+/// Returns whether a snapshot is complete, and has valid checksums, structure and name. Reads the whole file. As in
+/// recovery, an I/O error is not a reason to skip the snapshot.
+fn is_intact_snapshot(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) -> Result<bool, Error> {
     if !snapshot::appears_complete(disk, file)? {
         return Ok(false);
     }
     match snapshot::verify(disk, file, max_length) {
-        // A record exceeds `max_length`, which ended the verification. The server may allow larger records, so accept
-        // an uncompressed file, whose end was checked above.
-        Err(error) if error.exceeds_limit() && file.compression.is_none() => Ok(true),
+        // The server may allow larger records. Only a length that exceeds the size of the file proves damage.
+        Err(error) if error.exceeds_limit() && file.compression.is_none() => {
+            let path = file.path.clone();
+            let file_bytes = disk.len(&path).map_err(|source| Error::Io { action: "read", path, source })? as usize;
+            Ok(max_length < file_bytes && is_intact_snapshot(disk, file, file_bytes)?)
+        }
         Err(error) if error.exceeds_limit() => {
             note!("note: ignoring a snapshot that cannot be verified: {error}\n  {MAX_BUFFER_HINT}");
             Ok(false)
         }
         Err(Error::Corrupt { .. }) => Ok(false),
-        Err(error) => {
-            note!("note: ignoring a snapshot that cannot be read: {error}");
-            Ok(false)
-        }
-        Ok(_) => Ok(true),
+        verified => verified.map(|_| true),
     }
 }
 
@@ -280,7 +286,7 @@ impl TxnLogFileVerifyReport {
             None if is_at_start && history.snapshot.is_some() && history.is_needed_before(entry.zxid) => {
                 self.add_problem(entry.offset, missing(), history.snapshot);
             }
-            // `required_end` comes from the `watermarks` file, so this is `dataDir` and the snapshots are missing.
+            // `required_end` comes from files in `dataDir`, so this is that directory and it has no intact snapshot.
             None if is_at_start && history.snapshot.is_none() && history.required_end.is_some() && !is_first => {
                 self.add_problem(entry.offset, format!("{}, and no snapshot is intact", missing()), None);
             }
@@ -513,6 +519,45 @@ mod tests {
         // of epoch 3 put back, that unused zxid must not be reported as a missing transaction.
         disk.insert_file(&path, &intact);
         assert_eq!(verdicts(), [true; 3]);
+    }
+
+    /// Asserts that `log verify`, `snapshot verify --replay` on the oldest snapshot and the server agree on a directory
+    /// without watermarks, whose newest snapshot is at `zxid` and was changed by `damage`.
+    fn assert_recoverable(zxid: Zxid, damage: impl Fn(&mut Vec<u8>), is_recoverable: bool) {
+        let (disk, dir, mut tree) = (data_directory(), Path::new(DIR), DataTree::new());
+        disk.remove(&dir.join(storage::WATERMARKS_FILE)).unwrap();
+        apply(&mut tree, zxid, &Txn::Error { err: -4 });
+        let path = write_snapshot(&disk, dir, &tree);
+        let mut bytes = disk.contents(&path).unwrap();
+        damage(&mut bytes);
+        disk.insert_file(&path, &bytes);
+        let (log, snapshot) = (verify(&disk, DIR).0, replay(&disk, "/data/snapshot.0", false).0);
+        let shared: Arc<dyn Disk> = Arc::new(disk);
+        let server = storage::start(&shared, dir, dir, &StorageStartOptions::default()).is_ok();
+        assert_eq!([log, snapshot, server], [is_recoverable; 3], "{zxid}");
+    }
+
+    /// Regression test: without watermarks, both tools printed `ok` although only a corrupt snapshot had some
+    /// transactions, as after a SNAP sync.
+    #[test]
+    fn log_must_contain_the_zxid_of_a_corrupt_snapshot() {
+        for (epoch, counter, is_recoverable) in [(3, 6, true), (4, 0, true), (3, 9, false), (2, 9, false)] {
+            let zxid = Zxid::new(epoch, counter);
+            assert_recoverable(zxid, |_| {}, true);
+            assert_recoverable(zxid, |bytes| bytes.truncate(200), true);
+            assert_recoverable(zxid, |bytes| bytes[100] ^= 1, is_recoverable);
+        }
+    }
+
+    /// Regression test: a snapshot with a corrupt length counted as intact, as if it only exceeded `--max-buffer`.
+    #[test]
+    fn snapshot_with_an_impossible_length_is_not_intact() {
+        // A path is preceded by its length, in four bytes.
+        let damage = |bytes: &mut Vec<u8>| {
+            let path = bytes.windows(10).position(|window| window == b"/zookeeper").unwrap();
+            bytes[path - 4] = 0x7f;
+        };
+        assert_recoverable(Zxid::new(3, 9), damage, false);
     }
 
     #[test]

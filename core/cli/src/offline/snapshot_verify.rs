@@ -1,7 +1,6 @@
 //! `menagerie snapshot verify`: checks that a server could recover from a snapshot and, optionally, the logs after it.
 
 use std::io::{self, Write};
-use std::path::Path;
 
 use menagerie_core::state::tree::CONFIG_PATH;
 use menagerie_core::storage::snapshot::{SnapshotDigest, SnapshotItem, SnapshotReader};
@@ -12,7 +11,7 @@ use menagerie_core::wire::Zxid;
 use serde_json::json;
 
 use super::error::MAX_BUFFER_HINT;
-use super::log_verify::is_intact_snapshot;
+use super::log_verify::newest_intact_snapshot;
 use super::options::SnapshotVerifyOptions;
 use super::source::{self, SelectedSnapshot};
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render};
@@ -50,13 +49,13 @@ fn verify(
     let recover =
         StorageRecoveryOptions { max_entry_bytes: options.limits.max_buffer, ..StorageRecoveryOptions::default() };
     // Read the durable zxid before the log, because a running server raises it only after it has written the log.
-    let required_end = if options.replay {
-        required_log_end(tool.disk.as_ref(), source::parent_dir(path), options.limits.max_buffer)?
-    } else {
-        None
+    let (required_end, skipped) = match log_dir {
+        Some(_) => required_zxids(tool.disk.as_ref(), &snapshot.file, options.limits.max_buffer)?,
+        None => (None, Vec::new()),
     };
     tool.start_progress(path);
-    let mut recovered = match recover_from_snapshot(&tool.disk, &snapshot.file, log_dir.as_deref(), &recover) {
+    let recovered = recover_from_snapshot(&tool.disk, &snapshot.file, log_dir.as_deref(), &skipped, &recover);
+    let mut recovered = match recovered {
         Ok(recovered) => recovered,
         Err(error @ Error::Corrupt { .. }) => {
             tool.progress.finish_and_clear();
@@ -102,15 +101,16 @@ fn verify(
     Ok(is_intact)
 }
 
-/// Returns the last zxid that the server recorded as durable in `snap_dir`, unless an intact snapshot there covers it.
-fn required_log_end(disk: &dyn Disk, snap_dir: &Path, max_length: usize) -> Result<Option<Zxid>, OfflineToolError> {
-    let Some(end) = storage::min_last_zxid(disk, snap_dir)? else { return Ok(None) };
-    for file in storage::snapshot_files(disk, snap_dir)? {
-        if file.zxid >= end && is_intact_snapshot(disk, &file, max_length)? {
-            return Ok(None);
-        }
-    }
-    Ok(Some(end))
+/// Returns the zxid that the log after `file` must reach, unless a newer intact snapshot covers it. Also returns the
+/// zxids that the log must contain because the newest snapshots are corrupt.
+fn required_zxids(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) -> Result<(Option<Zxid>, Vec<Zxid>), Error> {
+    let snap_dir = source::parent_dir(&file.path);
+    let durable = storage::min_last_zxid(disk, snap_dir)?;
+    let mut newer = storage::snapshot_files(disk, snap_dir)?;
+    newer.retain(|other| other.zxid > file.zxid);
+    let (intact, skipped) = newest_intact_snapshot(disk, newer, max_length)?;
+    let end = durable.max(skipped.iter().copied().max()).filter(|end| Some(*end) > intact);
+    Ok((end, skipped))
 }
 
 /// Returns the highest zxid in the stats of a snapshot. Skips the config znode, whose `mzxid` a leader may set without
