@@ -401,12 +401,11 @@ fn writes_near(paths: &PathTrafficMap<'_>, znode: &str) -> f64 {
     near.map(|(_, traffic)| traffic.rates.writes_per_s).sum()
 }
 
-/// Returns the writes per second of `writer`, to any path. If its session id is hidden, it cannot be identified, so the
-/// result covers all hidden sessions that mostly send multis.
-fn writes_by(reports: &[&MemberReport], writer: &ActivityReportClientInfo) -> f64 {
+/// Returns the writes per second of `writer` if it mostly sends multis, and 0 otherwise. If its session id is hidden,
+/// it cannot be identified, so the result covers all hidden sessions that mostly send multis.
+fn multi_writes_by(reports: &[&MemberReport], writer: &ActivityReportClientInfo) -> f64 {
     let clients = reports.iter().flat_map(|report| &report.short.clients);
-    let same =
-        clients.filter(|it| it.client.session == writer.session && (writer.session.is_some() || it.op == MULTI_OP));
+    let same = clients.filter(|it| it.client.session == writer.session && it.op == MULTI_OP);
     same.map(|activity| activity.rates.writes_per_s).sum()
 }
 
@@ -419,7 +418,7 @@ fn watch_storms(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Di
         // counts only for the path of its first operation. The writer's total write rate then serves as an estimate.
         let fan_out = (writes > 0.0).then(|| events / writes);
         let estimated_writes =
-            if writes > 0.0 { writes } else { traffic.writer.map_or(0.0, |it| writes_by(reports, it)) };
+            if writes > 0.0 { writes } else { traffic.writer.map_or(0.0, |it| multi_writes_by(reports, it)) };
         if events < MIN_STORM_FAN_OUT * estimated_writes {
             return None;
         }
@@ -683,6 +682,16 @@ mod tests {
                 assert_eq!(findings(&reports).first().map(|finding| finding.kind), expected, "hidden: {is_hidden}");
             }
         }
+    }
+
+    /// The writes to a watched znode may be too rare to be sampled. The writer's other writes must not hide the storm.
+    #[test]
+    fn plain_writes_to_other_znodes_do_not_count_towards_the_fan_out() {
+        let mut reports = ensemble();
+        add(&mut reports[0], 9, "/other", [0.0, 200.0, 0.0]);
+        add(&mut reports[1], 1, "/routes", [0.0, 0.0, 1000.0]);
+        reports[1].short.paths[0].writer = Some(session_only(9));
+        assert_eq!(findings(&reports).first().map(|finding| finding.kind), Some(DiagnosticFindingKind::WatchStorm));
     }
 
     #[test]
