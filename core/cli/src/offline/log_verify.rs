@@ -181,36 +181,37 @@ pub(super) fn newest_intact_snapshot(
     files: Vec<SnapshotFile>,
     max_length: usize,
 ) -> Result<(Option<Zxid>, Vec<Zxid>), Error> {
-    let (mut newest, mut skipped) = (None, Vec::new());
+    let mut required = Vec::new();
     for file in files.into_iter().rev() {
-        if is_intact_snapshot(disk, &file, max_length)? {
-            newest = Some(file.zxid);
-            break;
+        if !snapshot::appears_complete(disk, &file)? {
+            continue;
         }
-        skipped.push(file);
+        match verify_snapshot(disk, &file, max_length) {
+            Ok(()) => return Ok((Some(file.zxid), required)),
+            Err(error) if error.exceeds_limit() && file.compression.is_some() => {
+                note!("note: ignoring a snapshot that cannot be verified: {error}\n  {MAX_BUFFER_HINT}");
+            }
+            Err(error @ Error::Corrupt { .. }) => {
+                note!("note: skipping a corrupt snapshot, so the log must contain its transactions: {error}");
+                required.extend(storage::skipped_snapshot_zxids(disk, [file])?);
+            }
+            // As in recovery, an I/O error is not a reason to skip the snapshot.
+            Err(error) => return Err(error),
+        }
     }
-    Ok((newest, storage::skipped_snapshot_zxids(disk, skipped)?))
+    Ok((None, required))
 }
 
-/// Returns whether a snapshot is complete, and has valid checksums, structure and name. Reads the whole file. As in
-/// recovery, an I/O error is not a reason to skip the snapshot.
-fn is_intact_snapshot(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) -> Result<bool, Error> {
-    if !snapshot::appears_complete(disk, file)? {
-        return Ok(false);
-    }
+/// Verifies a snapshot's checksums, structure and name. Reads the whole file.
+fn verify_snapshot(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) -> Result<(), Error> {
     match snapshot::verify(disk, file, max_length) {
         // The server may allow larger records. Only a length that exceeds the size of the file proves damage.
         Err(error) if error.exceeds_limit() && file.compression.is_none() => {
             let path = file.path.clone();
             let file_bytes = disk.len(&path).map_err(|source| Error::Io { action: "read", path, source })? as usize;
-            Ok(max_length < file_bytes && is_intact_snapshot(disk, file, file_bytes)?)
+            if max_length < file_bytes { verify_snapshot(disk, file, file_bytes) } else { Err(error) }
         }
-        Err(error) if error.exceeds_limit() => {
-            note!("note: ignoring a snapshot that cannot be verified: {error}\n  {MAX_BUFFER_HINT}");
-            Ok(false)
-        }
-        Err(Error::Corrupt { .. }) => Ok(false),
-        verified => verified.map(|_| true),
+        verified => verified.map(drop),
     }
 }
 
@@ -354,7 +355,7 @@ mod tests {
 
     use std::sync::Arc;
 
-    use menagerie_core::state::tree::DataTree;
+    use menagerie_core::state::tree::{DataTree, SnapshotCursor};
     use menagerie_core::storage::snapshot::SnapshotWriteOptions;
     use menagerie_core::storage::{MemDisk, StorageStartOptions};
 
@@ -558,6 +559,18 @@ mod tests {
             bytes[path - 4] = 0x7f;
         };
         assert_recoverable(Zxid::new(3, 9), damage, false);
+    }
+
+    #[test]
+    fn compressed_snapshot_above_the_limit_is_not_taken_as_corrupt() {
+        let (disk, tree) = (MemDisk::new(), DataTree::new());
+        disk.create_dir_all(Path::new(DIR)).unwrap();
+        let compression = Some(snapshot::SnapshotCompression::Gzip);
+        let options = SnapshotWriteOptions { compression, ..SnapshotWriteOptions::default() };
+        let cursor = SnapshotCursor::new(&tree);
+        snapshot::write(&disk, Path::new(DIR), cursor, &[].into(), &options, |visit| visit(&tree)).unwrap();
+        let file = SnapshotFile { zxid: Zxid(9), ..storage::snapshot_files(&disk, Path::new(DIR)).unwrap().remove(0) };
+        assert_eq!(newest_intact_snapshot(&disk, vec![file], 4).unwrap(), (None, Vec::new()));
     }
 
     #[test]
