@@ -332,7 +332,7 @@ mod tests {
 
     use super::*;
     use crate::server::telemetry::metrics::{
-        ConnectionActivityCounts, RequestActivityMetrics, SampledClientIdentity, SentMessageMetricsInput,
+        ConnectionActivityCounts, ReplyOrWatchEventMetricsInput, RequestActivityMetrics, SampledClientIdentity,
     };
     use crate::wire::jute::Encode;
     use crate::wire::proto::PathOnlyMessage;
@@ -352,8 +352,14 @@ mod tests {
 
         fn send(&mut self, session: i64, op: OpCodeMetricGroup, path: String, bytes: usize) {
             let record = PathOnlyMessage { path }.to_bytes();
-            let message =
-                SentMessageMetricsInput { op, record: &record, bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: 0 };
+            let message = ReplyOrWatchEventMetricsInput {
+                op,
+                record: &record,
+                bytes,
+                zxid: Zxid::ZERO,
+                received_ms: 0,
+                replied_ms: 0,
+            };
             self.batch.record(&self.tracker, &message, || SampledClientIdentity {
                 session,
                 remote: SocketAddr::from(([10, 0, 0, 1], 1)),

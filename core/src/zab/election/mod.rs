@@ -703,8 +703,8 @@ impl FastLeaderElection {
     pub(super) fn announce_victory(&self, out: &mut VecDeque<ZabOutput>) {
         if self.vote.leader == self.me && self.vote.is_fallback() {
             tracing::warn!(
-                "earlier elections produced no leader; this member won a fallback election. Check the network between \
-                 members"
+                "earlier elections produced no leader, so members took turns as candidate, and this member won. Check \
+                 the network between members"
             );
             for to in self.quorums.voters().into_iter().filter(|to| *to != self.me) {
                 self.send_vote(to, ServerState::Leading, out);

@@ -16,7 +16,7 @@ use menagerie_core::wire::Zxid;
 use tracing::{info, warn};
 
 pub use self::context::TaskContext;
-use self::context::{LiveTaskFences, SharedWorkerState};
+use self::context::{AttemptFenceReservations, SharedWorkerState};
 use self::handler::{ErasedTaskHandler, TaskHandlerCodecs};
 use self::inbox::WorkerInboxLoop;
 use super::event::{MasterWorkerEventCallback, WorkerEvent};
@@ -228,7 +228,7 @@ impl Worker {
         let Some(client) = selected.transpose()? else { return Ok(()) };
         let (mut session, paths) = (client.bind_session(), MasterWorkerPaths::new(&self.root));
         // A blocking handler can keep running after the registration is lost, so all registrations share these.
-        let (slots, fences) = (TaskHandlerLimiter::new(self.concurrency), Arc::new(LiveTaskFences::new()));
+        let (slots, fences) = (TaskHandlerLimiter::new(self.concurrency), Arc::new(AttemptFenceReservations::new()));
         while !shutdown.is_requested() {
             match self.work(&session, &paths, &slots, &fences, &shutdown).await {
                 Err(Error::SessionExpired) if shutdown.is_requested() => {}
@@ -247,7 +247,7 @@ impl Worker {
         client: &Client,
         paths: &Arc<MasterWorkerPaths>,
         slots: &TaskHandlerLimiter,
-        fences: &Arc<LiveTaskFences>,
+        fences: &Arc<AttemptFenceReservations>,
         shutdown: &ShutdownSignal,
     ) -> Result<(), Error> {
         let abandoned = *slots.abandoned().borrow();

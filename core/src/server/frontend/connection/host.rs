@@ -20,7 +20,8 @@ use crate::server::context::throttle::{InflightWritePermit, LargeRequestPermit, 
 use crate::server::monitor::report;
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
 use crate::server::telemetry::metrics::{
-    ConnectionActivityCounts, OpCodeMetricGroup, ReplyBatchMetrics, SampledClientIdentity, SentMessageMetricsInput,
+    ConnectionActivityCounts, OpCodeMetricGroup, ReplyBatchMetrics, ReplyOrWatchEventMetricsInput,
+    SampledClientIdentity,
 };
 use crate::state::auth;
 use crate::state::tree::DataTree;
@@ -175,7 +176,8 @@ impl ConnectionPipelineHost {
     fn track(&mut self, op: OpCodeMetricGroup, record: &[u8], bytes: usize, zxid: Zxid, received_ms: u64) {
         let tracker = &self.context.metrics.activity;
         if tracker.is_enabled() {
-            let message = SentMessageMetricsInput { op, record, bytes, zxid, received_ms, replied_ms: self.now_ms };
+            let message =
+                ReplyOrWatchEventMetricsInput { op, record, bytes, zxid, received_ms, replied_ms: self.now_ms };
             let client = || SampledClientIdentity {
                 session: self.session,
                 remote: self.handle.remote,

@@ -234,7 +234,7 @@ impl RequestActivityMetrics {
     fn record_sample(
         &self,
         class: TrafficSamplingCategory,
-        message: &SentMessageMetricsInput<'_>,
+        message: &ReplyOrWatchEventMetricsInput<'_>,
         client: SampledClientIdentity,
         weight: u64,
     ) {
@@ -245,8 +245,13 @@ impl RequestActivityMetrics {
     }
 
     #[cold]
-    fn record_slowest(&self, message: &SentMessageMetricsInput<'_>, client: SampledClientIdentity, latency_ms: u64) {
-        let SentMessageMetricsInput { zxid, received_ms, replied_ms, .. } = *message;
+    fn record_slowest(
+        &self,
+        message: &ReplyOrWatchEventMetricsInput<'_>,
+        client: SampledClientIdentity,
+        latency_ms: u64,
+    ) {
+        let ReplyOrWatchEventMetricsInput { zxid, received_ms, replied_ms, .. } = *message;
         let sample = SlowRequestSample { request: message.sample(client, 1), zxid, received_ms, replied_ms };
         let mut buffer = self.buffer.lock();
         if self.settings.slowest_ms.fetch_max(latency_ms, Ordering::Relaxed) < latency_ms {
@@ -257,7 +262,7 @@ impl RequestActivityMetrics {
 
 /// An answered request or a watch event. Times are monotonic, in milliseconds.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct SentMessageMetricsInput<'a> {
+pub(crate) struct ReplyOrWatchEventMetricsInput<'a> {
     pub(crate) op: OpCodeMetricGroup,
     /// The request without its header, or the frame of the event.
     pub(crate) record: &'a [u8],
@@ -269,7 +274,7 @@ pub(crate) struct SentMessageMetricsInput<'a> {
     pub(crate) replied_ms: u64,
 }
 
-impl SentMessageMetricsInput<'_> {
+impl ReplyOrWatchEventMetricsInput<'_> {
     fn sample(&self, client: SampledClientIdentity, weight: u64) -> SampledRequestOrWatchEvent {
         SampledRequestOrWatchEvent {
             client,
@@ -303,7 +308,7 @@ impl ConnectionActivityCounts {
     pub(crate) fn record(
         &mut self,
         tracker: &RequestActivityMetrics,
-        message: &SentMessageMetricsInput<'_>,
+        message: &ReplyOrWatchEventMetricsInput<'_>,
         client: impl Fn() -> SampledClientIdentity,
     ) {
         let latency_ms = message.replied_ms.saturating_sub(message.received_ms);
@@ -349,8 +354,15 @@ mod tests {
         SampledClientIdentity { session: 7, remote: SocketAddr::from(([10, 0, 0, 1], 9)), ids: Arc::new([]) }
     }
 
-    fn message(op: OpCodeMetricGroup, bytes: usize, latency_ms: u64) -> SentMessageMetricsInput<'static> {
-        SentMessageMetricsInput { op, record: &[], bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: latency_ms }
+    fn message(op: OpCodeMetricGroup, bytes: usize, latency_ms: u64) -> ReplyOrWatchEventMetricsInput<'static> {
+        ReplyOrWatchEventMetricsInput {
+            op,
+            record: &[],
+            bytes,
+            zxid: Zxid::ZERO,
+            received_ms: 0,
+            replied_ms: latency_ms,
+        }
     }
 
     fn seeded() -> ConnectionActivityCounts {

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use crate::wire::WatchEventType;
 
 pub(crate) use activity::{
-    ActivitySampleBuffer, ConnectionActivityCounts, MAX_NAME_CHARS, RequestActivityMetrics, SampledClientIdentity,
-    SampledRequestOrWatchEvent, SentMessageMetricsInput, SlowRequestSample,
+    ActivitySampleBuffer, ConnectionActivityCounts, MAX_NAME_CHARS, ReplyOrWatchEventMetricsInput,
+    RequestActivityMetrics, SampledClientIdentity, SampledRequestOrWatchEvent, SlowRequestSample,
 };
 pub(crate) use batch::ReplyBatchMetrics;
 pub(crate) use ensemble::{EnsembleMetrics, ZabMetricsRecorder, ZabMetricsSample};
