@@ -38,5 +38,6 @@ pub(super) fn disk_with(options: &SnapshotWriteOptions) -> MemDisk {
 
 /// Returns a tool context that reads `disk` and prints to `out`.
 pub(super) fn tool<'a>(disk: &MemDisk, out: &'a mut dyn Write) -> OfflineToolContext<'a> {
-    OfflineToolContext { disk: Arc::new(disk.clone()), progress: indicatif::ProgressBar::hidden(), out }
+    let (progress, skipped_snapshots) = (indicatif::ProgressBar::hidden(), std::cell::RefCell::default());
+    OfflineToolContext { disk: Arc::new(disk.clone()), progress, out, skipped_snapshots }
 }

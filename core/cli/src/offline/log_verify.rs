@@ -53,7 +53,8 @@ struct TxnLogVerifyState {
 impl TxnLogVerifyState {
     /// Creates the initial state from the snapshot directory: `--snapshots` if given, and otherwise the directory of
     /// `log`.
-    fn read(disk: &dyn Disk, options: &LogVerifyOptions, log: &Path) -> Result<Self, OfflineToolError> {
+    fn read(tool: &OfflineToolContext<'_>, options: &LogVerifyOptions, log: &Path) -> Result<Self, OfflineToolError> {
+        let disk = tool.disk.as_ref();
         let directory = match &options.snapshots {
             Some(directory) => source::data_directory(disk, directory)?,
             None => source::parent_dir(log).to_owned(),
@@ -63,7 +64,7 @@ impl TxnLogVerifyState {
         let mut durable = storage::durable_zxids(disk, &directory)?;
         let required_end = storage::min_last_zxid(disk, &directory)?;
         let files = storage::snapshot_files(disk, &directory)?;
-        let (snapshot, skipped) = newest_intact_snapshot(disk, files, options.limits.max_buffer)?;
+        let (snapshot, skipped) = newest_intact_snapshot(tool, files, options.limits.max_buffer)?;
         let required_end = required_end.max(skipped.iter().copied().max());
         durable.extend(skipped);
         Ok(Self { snapshot, reached: snapshot.unwrap_or_default(), durable, required_end, ..Self::default() })
@@ -119,7 +120,7 @@ fn verify_directory(
     files: &[PathBuf],
     is_whole: bool,
 ) -> OfflineToolResult {
-    let mut history = TxnLogVerifyState::read(tool.disk.as_ref(), options, &files[0])?;
+    let mut history = TxnLogVerifyState::read(tool, options, &files[0])?;
     history.is_at_start = is_whole;
     let mut files = files.to_vec();
     if is_whole {
@@ -177,26 +178,29 @@ fn verify_directory(
 /// Returns the zxid of the newest intact snapshot among `files`, which are in ascending order. Also returns the zxids
 /// that the log must contain because newer snapshots are corrupt.
 pub(super) fn newest_intact_snapshot(
-    disk: &dyn Disk,
+    tool: &OfflineToolContext<'_>,
     files: Vec<SnapshotFile>,
     max_length: usize,
 ) -> Result<(Option<Zxid>, Vec<Zxid>), Error> {
-    let mut required = Vec::new();
+    let (disk, mut required) = (tool.disk.as_ref(), Vec::new());
     for file in files.into_iter().rev() {
         if !snapshot::appears_complete(disk, &file)? {
             continue;
         }
-        match verify_snapshot(disk, &file, max_length) {
+        let error = match verify_snapshot(disk, &file, max_length) {
             Ok(()) => return Ok((Some(file.zxid), required)),
-            Err(error) if error.exceeds_limit() && file.compression.is_some() => {
-                note!("note: ignoring a snapshot that cannot be verified: {error}\n  {MAX_BUFFER_HINT}");
-            }
-            Err(error @ Error::Corrupt { .. }) => {
-                note!("note: skipping a corrupt snapshot, so the log must contain its transactions: {error}");
-                required.extend(storage::skipped_snapshot_zxids(disk, [file])?);
-            }
+            Err(error @ Error::Corrupt { .. }) => error,
             // As in recovery, an I/O error is not a reason to skip the snapshot.
             Err(error) => return Err(error),
+        };
+        let note = if error.exceeds_limit() && file.compression.is_some() {
+            format!("ignoring a snapshot that cannot be verified: {error}\n  {MAX_BUFFER_HINT}")
+        } else {
+            required.extend(storage::skipped_snapshot_zxids(disk, [file.clone()])?);
+            format!("skipping a corrupt snapshot: {error}")
+        };
+        if tool.skipped_snapshots.borrow_mut().insert(file.path) {
+            note!("note: {note}");
         }
     }
     Ok((None, required))
@@ -570,7 +574,8 @@ mod tests {
         let cursor = SnapshotCursor::new(&tree);
         snapshot::write(&disk, Path::new(DIR), cursor, &[].into(), &options, |visit| visit(&tree)).unwrap();
         let file = SnapshotFile { zxid: Zxid(9), ..storage::snapshot_files(&disk, Path::new(DIR)).unwrap().remove(0) };
-        assert_eq!(newest_intact_snapshot(&disk, vec![file], 4).unwrap(), (None, Vec::new()));
+        let found = newest_intact_snapshot(&fuzzy_fixture::tool(&disk, &mut Vec::new()), vec![file], 4);
+        assert_eq!(found.unwrap(), (None, Vec::new()));
     }
 
     #[test]

@@ -35,7 +35,10 @@ mod txn_fixture;
 mod txn_json;
 mod txn_text;
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io::{self, BufWriter, IsTerminal, Write};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use error::OfflineToolError;
@@ -67,6 +70,8 @@ struct OfflineToolContext<'a> {
     disk: Arc<dyn Disk>,
     progress: ProgressBar,
     out: &'a mut dyn Write,
+    /// The snapshots that a note has reported as skipped, so that each is reported once.
+    skipped_snapshots: RefCell<BTreeSet<PathBuf>>,
 }
 
 /// The result of a tool: `Ok(true)` on success, and `Ok(false)` if it found damage or differences.
@@ -106,7 +111,8 @@ fn run(is_dump: bool, work: impl FnOnce(&mut OfflineToolContext<'_>) -> OfflineT
     let stdout: Box<dyn Write> = if is_dump { Box::new(stdout) } else { Box::new(IgnoreBrokenPipe(stdout)) };
     let mut out = BufWriter::new(stdout);
     let disk = Arc::new(ReadOnlyDisk { progress: progress.clone() });
-    let outcome = work(&mut OfflineToolContext { disk, progress: progress.clone(), out: &mut out });
+    let skipped_snapshots = RefCell::default();
+    let outcome = work(&mut OfflineToolContext { disk, progress: progress.clone(), out: &mut out, skipped_snapshots });
     progress.finish_and_clear();
     // Flush even on failure, so that partial results appear before the error message.
     let flushed = IgnoreBrokenPipe(&mut out).flush().map_err(OfflineToolError::from);

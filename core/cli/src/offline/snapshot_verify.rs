@@ -50,7 +50,7 @@ fn verify(
         StorageRecoveryOptions { max_entry_bytes: options.limits.max_buffer, ..StorageRecoveryOptions::default() };
     // Read the durable zxid before the log, because a running server raises it only after it has written the log.
     let (required_end, skipped) = match log_dir {
-        Some(_) => required_zxids(tool.disk.as_ref(), &snapshot.file, options.limits.max_buffer)?,
+        Some(_) => required_zxids(tool, &snapshot.file, options.limits.max_buffer)?,
         None => (None, Vec::new()),
     };
     tool.start_progress(path);
@@ -103,12 +103,17 @@ fn verify(
 
 /// Returns the zxid that the log after `file` must reach, unless a newer intact snapshot covers it. Also returns the
 /// zxids that the log must contain because the newest snapshots are corrupt.
-fn required_zxids(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) -> Result<(Option<Zxid>, Vec<Zxid>), Error> {
+fn required_zxids(
+    tool: &OfflineToolContext<'_>,
+    file: &SnapshotFile,
+    max_length: usize,
+) -> Result<(Option<Zxid>, Vec<Zxid>), Error> {
+    let disk = tool.disk.as_ref();
     let snap_dir = source::parent_dir(&file.path);
     let durable = storage::min_last_zxid(disk, snap_dir)?;
     let mut newer = storage::snapshot_files(disk, snap_dir)?;
     newer.retain(|other| other.zxid > file.zxid);
-    let (intact, skipped) = newest_intact_snapshot(disk, newer, max_length)?;
+    let (intact, skipped) = newest_intact_snapshot(tool, newer, max_length)?;
     let end = durable.max(skipped.iter().copied().max()).filter(|end| Some(*end) > intact);
     Ok((end, skipped))
 }
