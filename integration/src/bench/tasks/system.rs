@@ -82,8 +82,10 @@ impl TaskQueueUnderTest {
         if python.is_none() {
             let constraints = workspace::root().join("integration/works-with/constraints.txt");
             run(Command::new("python3").args(["-m", "venv"]).arg(home.path().join("venv")))?;
+            // Kombu's Redis transport imports `packaging`. The `redis` extra would install it, but pins a version that
+            // conflicts with the constraints.
             run(Command::new(&installed)
-                .args(["-m", "pip", "install", "-q", "celery", "redis", "-c"])
+                .args(["-m", "pip", "install", "-q", "celery", "redis", "packaging", "-c"])
                 .arg(constraints))?;
         }
         let port = port::free()?.to_string();
