@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use menagerie_core::client::Client;
 use menagerie_core::server::Server;
 use menagerie_core::wire::{CreateMode, ErrorCode};
@@ -9,7 +10,7 @@ use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::schedule::ScheduleTickOutcome;
 use menagerie_recipes::shared::SharedValue;
-use menagerie_recipes::{HandlerError, Lock, Queue, RwLock};
+use menagerie_recipes::{HandlerError, Lock, Partitioner, Queue, RwLock};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -322,5 +323,23 @@ async fn refused_claim_lets_the_running_handlers_finish() -> TestResult {
     release.send_replace(true);
     assert!(soon("the consumer ends", consumer.join_next()).await?.ok_or("no consumer")??.is_err());
     assert_eq!(queue.len().await?, 1);
+    Ok(())
+}
+
+/// Regression test: a partition member ended if a quota refused an item's lock. The item then moved to the next member,
+/// which ended too.
+#[tokio::test]
+async fn partition_member_waits_for_quota() -> TestResult {
+    let quota = QuotaFixture::start().await?;
+    let (lines, _guard) = capture_logs();
+    // There is room for `/q`, the directory of the members, and one member.
+    quota.set_limits(3, UNLIMITED).await?;
+    let mut shares = Partitioner::join("/q", "a", ["blue"]).on(&quota.client).rebalance_delay(Duration::ZERO).await?;
+    tokio::select! {
+        share = shares.next() => return Err(format!("{share:?}").into()),
+        logged = wait_for_log_line(&lines, &["WARN", "/q/items/blue", "QUOTAEXCEEDED"]) => logged?,
+    }
+    quota.set_limits(UNLIMITED, UNLIMITED).await?;
+    assert_eq!(soon("the item is acquired", shares.next()).await?.ok_or("the stream ended")??.item(), "blue");
     Ok(())
 }

@@ -107,7 +107,7 @@ impl PartitionItemLockTask {
         self.pause().await
     }
 
-    /// Acquires the item's lock, and retries for as long as the item's znode is unusable.
+    /// Acquires the item's lock, and retries for as long as the item's znode is unusable or a quota refuses the lock.
     ///
     /// Failing instead would move the item to the next member, which would fail too, until no member is left.
     async fn acquire(&self) -> Result<HeldResource, Error> {
@@ -130,12 +130,12 @@ impl PartitionItemLockTask {
                 options.wait(LockNaming::Curator).await
             };
             match attempt.await {
-                Err(error) if self.is_item_specific(&options.path, &error).await? => {
+                Err(error) if error.is_quota_exceeded() || self.is_item_specific(&options.path, &error).await? => {
                     if backoff.is_initial() {
                         warn!(
                             path = options.path,
                             %error,
-                            "cannot acquire partition item; retrying until its znode is repaired or deleted"
+                            "cannot acquire partition item; retrying. Repair or delete its znode, or raise an exceeded quota"
                         );
                     }
                     backoff.pause().await;

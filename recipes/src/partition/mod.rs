@@ -39,6 +39,9 @@
 //! - An item's znode is *unusable* if it has a foreign sequential child, is ephemeral, or has an ACL that keeps the
 //!   member from acquiring the lock. The member then logs one warning, keeps its other items, and retries at least once
 //!   a second. The item is not reassigned, even if its ACL would let another member acquire it.
+//! - The member retries in the same way if a quota refuses an item's lock.
+//! - With [`MissingParentPolicy::Require`](crate::MissingParentPolicy::Require), create every item's znode in advance.
+//!   A missing one makes each member fail in turn.
 //! - A member that is denied an item fails if it may not create znodes in `<path>/items` either, so that the other
 //!   members get its items. Give all members that permission, or one item that denies them all makes each fail in turn.
 //!

@@ -25,7 +25,8 @@ use crate::guard::monitor::GuardLossSignal;
 ///
 /// The stream ends with an error if the client is closed, or if the server rejects the member's znode or a request to
 /// create, watch or release an item's lock. Session expiry is not an error. If a quota refuses to recreate the member's
-/// znode, the member retries. It also retries an item whose own znode is [unusable](super#failure-handling).
+/// znode or to create an item's lock, the member retries. It also retries an item whose own znode is
+/// [unusable](super#failure-handling).
 ///
 /// Dropping this value leaves the partition in the background and ends its shares with [`GuardLossReason::Released`].
 /// Use [`PartitionShareStream::leave`] to let the work on them finish first.
