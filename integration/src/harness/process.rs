@@ -61,8 +61,8 @@ impl RestartableProcess {
 
     /// Returns true if Menagerie's log thread is running or waiting for the disk. It sleeps once its queue is empty.
     fn is_writing_log(&self) -> bool {
-        let Some(Ok(threads)) = self.pid().map(|pid| fs::read_dir(format!("/proc/{pid}/task"))) else { return false };
-        let mut stats = threads.flatten().filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
+        let Some(Ok(threads)) = self.pid().map(thread_dirs) else { return false };
+        let mut stats = threads.iter().filter_map(|thread| fs::read_to_string(thread.join("stat")).ok());
         stats.any(|stat| stat.contains("(menagerie-log) R") || stat.contains("(menagerie-log) D"))
     }
 
@@ -122,11 +122,11 @@ pub fn signal(pid: u32, signal: &str) -> io::Result<()> {
 /// Sends `SIGSTOP`, and waits until every thread has stopped. On a busy machine, threads run on for a moment.
 pub fn pause(pid: u32) -> io::Result<()> {
     signal(pid, "STOP")?;
-    let is_running = |task: fs::DirEntry| {
-        let status = fs::read_to_string(task.path().join("status")).unwrap_or_default();
+    let is_running = |thread: &PathBuf| {
+        let status = fs::read_to_string(thread.join("status")).unwrap_or_default();
         ["State:\tR", "State:\tS", "State:\tD"].iter().any(|state| status.contains(state))
     };
-    let any_runs = || fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|tasks| tasks.flatten().any(is_running));
+    let any_runs = || thread_dirs(pid).is_ok_and(|threads| threads.iter().any(is_running));
     if wait::until(Duration::from_mins(1), || !any_runs()) {
         return Ok(());
     }
@@ -142,10 +142,10 @@ pub fn delay_fsyncs(pid: u32, delay: Duration) -> io::Result<Option<KillOnDrop>>
     let Ok(mut strace) = strace.stdin(Stdio::null()).stderr(Stdio::null()).spawn().map(KillOnDrop) else {
         return requirement::skip_or_fail("strace", "strace is not installed").map(|()| None);
     };
-    let is_traced = |task: fs::DirEntry| {
-        fs::read_to_string(task.path().join("status")).is_ok_and(|status| !status.contains("TracerPid:\t0"))
+    let is_traced = |thread: &PathBuf| {
+        fs::read_to_string(thread.join("status")).is_ok_and(|status| !status.contains("TracerPid:\t0"))
     };
-    while !fs::read_dir(format!("/proc/{pid}/task"))?.flatten().all(is_traced) {
+    while !thread_dirs(pid)?.iter().all(is_traced) {
         if strace.try_wait()?.is_some() {
             return requirement::skip_or_fail("strace", "strace may not attach to a process").map(|()| None);
         }
@@ -220,11 +220,22 @@ pub fn open_files(pid: u32) -> io::Result<usize> {
 /// Returns true if the process has a thread called `name`. Linux truncates thread names to 15 bytes.
 pub fn has_thread(pid: u32, name: &str) -> io::Result<bool> {
     // A thread may exit before its name is read.
-    let named = |thread: io::Result<fs::DirEntry>| {
-        let found = thread.and_then(|thread| fs::read_to_string(thread.path().join("comm")));
-        found.is_ok_and(|found| found.trim_end() == name)
-    };
-    Ok(fs::read_dir(format!("/proc/{pid}/task"))?.any(named))
+    let named = |thread: &PathBuf| fs::read_to_string(thread.join("comm")).is_ok_and(|found| found.trim_end() == name);
+    Ok(thread_dirs(pid)?.iter().any(named))
+}
+
+/// Returns the `/proc` directories of a process's threads.
+///
+/// If a thread exits during a listing, Linux can omit other threads from it. So this lists until two results are equal.
+fn thread_dirs(pid: u32) -> io::Result<Vec<PathBuf>> {
+    let mut previous = None;
+    loop {
+        let threads: Vec<_> = fs::read_dir(format!("/proc/{pid}/task"))?.flatten().map(|entry| entry.path()).collect();
+        if previous.as_ref() == Some(&threads) {
+            return Ok(threads);
+        }
+        previous = Some(threads);
+    }
 }
 
 /// Returns a process's soft limit on open file descriptors. The process may have raised it itself.
