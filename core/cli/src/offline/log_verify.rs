@@ -193,10 +193,11 @@ pub(super) fn newest_intact_snapshot(
             // As in recovery, an I/O error is not a reason to skip the snapshot.
             Err(error) => return Err(error),
         };
+        required.extend(storage::skipped_snapshot_zxids(disk, [file.clone()])?);
+        // A compressed file may be intact and need a larger limit. A server with this limit skips it too.
         let note = if error.exceeds_limit() && file.compression.is_some() {
-            format!("ignoring a snapshot that cannot be verified: {error}\n  {MAX_BUFFER_HINT}")
+            format!("skipping a snapshot that cannot be verified: {error}\n  {MAX_BUFFER_HINT}")
         } else {
-            required.extend(storage::skipped_snapshot_zxids(disk, [file.clone()])?);
             format!("skipping a corrupt snapshot: {error}")
         };
         if tool.skipped_snapshots.borrow_mut().insert(file.path) {
@@ -565,8 +566,9 @@ mod tests {
         assert_recoverable(Zxid::new(3, 9), damage, false);
     }
 
+    /// Regression test: the log did not have to reach such a snapshot, although recovery requires that.
     #[test]
-    fn compressed_snapshot_above_the_limit_is_not_taken_as_corrupt() {
+    fn log_must_contain_the_zxid_of_a_compressed_snapshot_above_the_limit() {
         let (disk, tree) = (MemDisk::new(), DataTree::new());
         disk.create_dir_all(Path::new(DIR)).unwrap();
         let compression = Some(snapshot::SnapshotCompression::Gzip);
@@ -575,7 +577,7 @@ mod tests {
         snapshot::write(&disk, Path::new(DIR), cursor, &[].into(), &options, |visit| visit(&tree)).unwrap();
         let file = SnapshotFile { zxid: Zxid(9), ..storage::snapshot_files(&disk, Path::new(DIR)).unwrap().remove(0) };
         let found = newest_intact_snapshot(&fuzzy_fixture::tool(&disk, &mut Vec::new()), vec![file], 4);
-        assert_eq!(found.unwrap(), (None, Vec::new()));
+        assert_eq!(found.unwrap(), (None, vec![Zxid(9)]));
     }
 
     #[test]
