@@ -39,7 +39,8 @@
 //! - An item's znode is *unusable* if it has a foreign sequential child, is ephemeral, or has an ACL that keeps the
 //!   member from acquiring the lock. The member then logs one warning, keeps its other items, and retries at least once
 //!   a second. The item is not reassigned, even if its ACL would let another member acquire it.
-//! - The member retries in the same way if a quota refuses an item's lock.
+//! - The member retries in the same way if a quota refuses an item's lock. Allow two znodes per item: its own znode
+//!   and the lock. The items' own znodes are created first, so with less room they can leave none for the locks.
 //! - With [`MissingParentPolicy::Require`](crate::MissingParentPolicy::Require), create every item's znode in advance.
 //!   A missing one makes each member fail in turn.
 //! - A member that is denied an item fails if it may not create znodes in `<path>/items` either, so that the other
