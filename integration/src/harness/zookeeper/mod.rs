@@ -36,6 +36,8 @@ pub struct ZooKeeperInstall {
     jvm_options: &'static [&'static str],
     /// A directory of jars to use instead of Debian's.
     other_jars: Option<String>,
+    /// The class data archive for Debian's jars.
+    class_archive: Option<PathBuf>,
 }
 
 /// JVM options for fast startup. Most test JVMs run for only seconds, so they disable the C2 compiler and use the
@@ -47,14 +49,14 @@ impl ZooKeeperInstall {
     /// and returns `None`, or fails if `MENAGERIE_REQUIRE` lists `apache`.
     pub fn find() -> io::Result<Option<Self>> {
         match locate() {
-            Ok(found) => Ok(Some(found)),
+            Ok(found) => Ok(Some(ZooKeeperInstall { class_archive: Some(found.create_class_archive()?), ..found })),
             Err(reason) => requirement::skip_or_fail(REQUIREMENT, &reason).map(|()| None),
         }
     }
 
     /// Switches to the JVM's default options, as in production. Startup is slower, but peak performance is higher.
     pub fn for_benchmarks(self) -> Self {
-        ZooKeeperInstall { jvm_options: &[], ..self }
+        ZooKeeperInstall { jvm_options: &[], class_archive: None, ..self }
     }
 
     /// Returns a copy that uses the jars of ZooKeeper 3.9.5 from the directory in `MENAGERIE_ZOOKEEPER_39`, to test its
@@ -65,7 +67,7 @@ impl ZooKeeperInstall {
             let reason = "MENAGERIE_ZOOKEEPER_39 is not set to a jar directory (see integration/fetch-zookeeper-3.9)";
             return requirement::skip_or_fail("apache-3.9", reason).map(|()| None);
         };
-        Ok(Some(ZooKeeperInstall { other_jars: Some(folder), ..self.clone() }))
+        Ok(Some(ZooKeeperInstall { other_jars: Some(folder), class_archive: None, ..self.clone() }))
     }
 
     /// Returns the command that starts a server with `zoo_cfg`. It uses the heap limit of ZooKeeper's start script and
@@ -101,13 +103,18 @@ impl ZooKeeperInstall {
     fn java_with(&self, jars: &[String]) -> Command {
         let mut command = Command::new(&self.java);
         command.stdin(Stdio::null()).args(self.jvm_options);
+        if let Some(archive) = &self.class_archive {
+            // The warning about an unusable archive would go to standard output.
+            command.arg(format!("-XX:SharedArchiveFile={}", archive.display())).arg("-Xlog:cds*=off");
+        }
         let zookeeper_jars = ["zookeeper.jar", "slf4j-simple.jar"]
             .iter()
             .chain(NETTY_JARS)
             .map(|jar| format!("{JAR_DIR}/{jar}"))
             .collect();
         let zookeeper_jars = self.other_jars.as_ref().map_or(zookeeper_jars, |folder| vec![format!("{folder}/*")]);
-        command.arg("-cp").arg([jars.to_vec(), zookeeper_jars].concat().join(":"));
+        // The archive applies only if the class path starts with the one that it was created with.
+        command.arg("-cp").arg([zookeeper_jars, jars.to_vec()].concat().join(":"));
         command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn");
         command
     }
@@ -125,5 +132,5 @@ fn locate() -> Result<ZooKeeperInstall, String> {
     // The single-file Java test programs need a compiler.
     let javac = find("javac").ok_or("javac not found (Debian package default-jdk-headless)")?;
     let java = find("java").ok_or("java not found")?;
-    Ok(ZooKeeperInstall { java, javac, jvm_options: FAST_STARTUP_OPTIONS, other_jars: None })
+    Ok(ZooKeeperInstall { java, javac, jvm_options: FAST_STARTUP_OPTIONS, other_jars: None, class_archive: None })
 }

@@ -15,6 +15,7 @@ use crate::harness::process;
 /// A program that runs `multi` and `multiRead` through ZooKeeper's Java client, and prints one line per result.
 const MULTI_SESSION: &str = include_str!("MultiSession.java");
 const LATENCY: &str = include_str!("Latency.java");
+const LOAD_CLASSES: &str = include_str!("LoadClasses.java");
 const TLS_VERDICTS: &str = include_str!("TlsVerdicts.java");
 
 impl ZooKeeperInstall {
@@ -51,33 +52,55 @@ impl ZooKeeperInstall {
 
     /// Compiles `source` unless it is cached, and returns the directory that contains its classes.
     pub(super) fn compile(&self, main: &str, source: &str, jars: &[&str]) -> io::Result<PathBuf> {
-        /// Serializes compilation, so that concurrent tests do not compile the same program twice.
-        static COMPILE_LOCK: Mutex<()> = Mutex::new(());
-        let current_exe = std::env::current_exe()?;
-        let cache_dir = current_exe.with_file_name("java");
-        let mut hasher = DefaultHasher::new();
         // The compiler's canonical path contains its version.
-        (source, jars, fs::canonicalize(&self.javac)?).hash(&mut hasher);
-        let folder = cache_dir.join(format!("{main}-{:016x}", hasher.finish()));
-        let _guard = COMPILE_LOCK.lock();
-        if folder.exists() {
-            return Ok(folder);
-        }
-        fs::create_dir_all(&cache_dir)?;
-        let temp_dir = tempfile::tempdir_in(&cache_dir)?;
-        let file = temp_dir.path().join(format!("{main}.java"));
-        fs::write(&file, source)?;
-        let path = [jar_paths(jars), jar_paths(&["zookeeper.jar"])].concat().join(":");
-        let mut command = Command::new(&self.javac);
-        command.args(["-proc:none", "-cp", &path, "-d"]).arg(temp_dir.path()).arg(&file).stdin(Stdio::null());
-        output_lines(&mut command)?;
-        match fs::rename(temp_dir.path(), &folder) {
-            // Another process compiled the same program first.
-            Err(_) if folder.exists() => {}
-            renamed => renamed?,
-        }
-        Ok(folder)
+        cached_directory(main, (source, jars, fs::canonicalize(&self.javac)?), |folder| {
+            let file = folder.join(format!("{main}.java"));
+            fs::write(&file, source)?;
+            let path = [jar_paths(jars), jar_paths(&["zookeeper.jar"])].concat().join(":");
+            let mut command = Command::new(&self.javac);
+            command.args(["-proc:none", "-cp", &path, "-d"]).arg(folder).arg(&file).stdin(Stdio::null());
+            process::run(&mut command).map(drop)
+        })
     }
+
+    /// Returns the path of a class data archive (JEP 350) with ZooKeeper's classes, and creates it unless it is cached.
+    /// The system tests start hundreds of JVMs, and the archive saves each of them loading and verifying these classes.
+    ///
+    /// The file is missing if this JVM cannot create it. A JVM ignores an archive that is missing or out of date.
+    pub(super) fn create_class_archive(&self) -> io::Result<PathBuf> {
+        const FILE_NAME: &str = "classes.jsa";
+        let java = fs::canonicalize(&self.java)?;
+        let folder = cached_directory("archive", (LOAD_CLASSES, &java, java.metadata()?.modified()?), |folder| {
+            let (source, data_dir) = (folder.join("LoadClasses.java"), tempfile::tempdir()?);
+            fs::write(&source, LOAD_CLASSES)?;
+            let option = format!("-XX:ArchiveClassesAtExit={}", folder.join(FILE_NAME).display());
+            self.java().arg(option).arg(source).arg(data_dir.path()).output().map(drop)
+        })?;
+        Ok(folder.join(FILE_NAME))
+    }
+}
+
+/// Returns the cached directory for `name` and `key`. If there is none, calls `fill` to write its contents.
+fn cached_directory(name: &str, key: impl Hash, fill: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<PathBuf> {
+    /// Keeps concurrent tests from filling the same directory twice.
+    static FILL_LOCK: Mutex<()> = Mutex::new(());
+    let cache_dir = std::env::current_exe()?.with_file_name("java");
+    let mut hasher = DefaultHasher::new();
+    key.hash(&mut hasher);
+    let folder = cache_dir.join(format!("{name}-{:016x}", hasher.finish()));
+    let _guard = FILL_LOCK.lock();
+    if folder.exists() {
+        return Ok(folder);
+    }
+    fs::create_dir_all(&cache_dir)?;
+    let temp_dir = tempfile::tempdir_in(&cache_dir)?;
+    fill(temp_dir.path())?;
+    match fs::rename(temp_dir.path(), &folder) {
+        // Another process filled the same directory first.
+        Err(_) if folder.exists() => {}
+        renamed => renamed?,
+    }
+    Ok(folder)
 }
 
 fn jar_paths(jars: &[&str]) -> Vec<String> {
