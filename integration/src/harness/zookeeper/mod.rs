@@ -49,7 +49,7 @@ impl ZooKeeperInstall {
     /// and returns `None`, or fails if `MENAGERIE_REQUIRE` lists `apache`.
     pub fn find() -> io::Result<Option<Self>> {
         match locate() {
-            Ok(found) => Ok(Some(ZooKeeperInstall { class_archive: Some(found.create_class_archive()?), ..found })),
+            Ok(found) => Ok(Some(ZooKeeperInstall { class_archive: found.create_class_archive()?, ..found })),
             Err(reason) => requirement::skip_or_fail(REQUIREMENT, &reason).map(|()| None),
         }
     }

@@ -64,19 +64,23 @@ impl ZooKeeperInstall {
     }
 
     /// Returns the path of a class data archive (JEP 350) with ZooKeeper's classes, and creates it unless it is cached.
-    /// The system tests start hundreds of JVMs, and the archive saves each of them loading and verifying these classes.
+    /// A JVM starts faster with the archive, because it does not have to parse and verify these classes.
     ///
-    /// The file is missing if this JVM cannot create it. A JVM ignores an archive that is missing or out of date.
-    pub(super) fn create_class_archive(&self) -> io::Result<PathBuf> {
+    /// Returns `None` if this JVM does not support such archives.
+    pub(super) fn create_class_archive(&self) -> io::Result<Option<PathBuf>> {
         const FILE_NAME: &str = "classes.jsa";
-        let java = fs::canonicalize(&self.java)?;
-        let folder = cached_directory("archive", (LOAD_CLASSES, &java, java.metadata()?.modified()?), |folder| {
+        // A JVM ignores the archive once the JVM or a jar has been replaced.
+        let versions = [fs::metadata(&self.java)?.modified()?, fs::metadata(JAR_DIR)?.modified()?];
+        let folder = cached_directory("archive", (LOAD_CLASSES, versions), |folder| {
             let (source, data_dir) = (folder.join("LoadClasses.java"), tempfile::tempdir()?);
             fs::write(&source, LOAD_CLASSES)?;
             let option = format!("-XX:ArchiveClassesAtExit={}", folder.join(FILE_NAME).display());
-            self.java().arg(option).arg(source).arg(data_dir.path()).output().map(drop)
+            if let Err(error) = process::run(self.java().arg(option).arg(source).arg(data_dir.path())) {
+                eprintln!("cannot create a class data archive, so JVMs will start more slowly: {error}");
+            }
+            Ok(())
         })?;
-        Ok(folder.join(FILE_NAME))
+        Ok(Some(folder.join(FILE_NAME)).filter(|archive| archive.exists()))
     }
 }
 
