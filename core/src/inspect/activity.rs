@@ -10,8 +10,6 @@ use crate::wire::{HostPort, is_wildcard_host, path};
 
 /// The operation name of a watch event that a client received.
 pub const WATCH_EVENT_OP: &str = "watchEvent";
-/// The operation name of a multi that can write.
-pub const MULTI_OP: &str = "multi";
 
 /// How long a lock must have the same holder, with waiters, before it is reported as stuck, in milliseconds.
 pub const STUCK_LOCK_MS: u64 = 5000;
@@ -295,6 +293,8 @@ pub struct SessionTrafficReport {
     pub client: ActivityReportClientInfo,
     /// The session's requests, and the watch events that it received.
     pub rates: TrafficRates,
+    /// The part of the session's writes per second that are multis.
+    pub multis_per_s: f64,
     /// The session's most frequent operation, such as `getData`, or [`WATCH_EVENT_OP`].
     pub op: String,
     /// The longest path prefix that covers more than half of the session's traffic, or its nearest ancestor that the

@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::activity::{
-    ActivityReportClientInfo, ContendedLockStatus, MULTI_OP, MemberReport, SessionTrafficReport, TrafficRates,
-    WATCH_EVENT_OP,
+    ActivityReportClientInfo, ContendedLockStatus, MemberReport, SessionTrafficReport, TrafficRates, WATCH_EVENT_OP,
 };
 use super::split::CONFLICT_ADVICE;
 use super::text::duration;
@@ -401,12 +400,12 @@ fn writes_near(paths: &PathTrafficMap<'_>, znode: &str) -> f64 {
     near.map(|(_, traffic)| traffic.rates.writes_per_s).sum()
 }
 
-/// Returns the writes per second of `writer` if it mostly sends multis, and 0 otherwise. If its session id is hidden,
-/// it cannot be identified, so the result covers all hidden sessions that mostly send multis.
+/// Returns the multis per second that `writer` sends. If its session id is hidden, it cannot be identified, so the
+/// result covers all hidden sessions.
 fn multi_writes_by(reports: &[&MemberReport], writer: &ActivityReportClientInfo) -> f64 {
     let clients = reports.iter().flat_map(|report| &report.short.clients);
-    let same = clients.filter(|it| it.client.session == writer.session && it.op == MULTI_OP);
-    same.map(|activity| activity.rates.writes_per_s).sum()
+    let same = clients.filter(|it| it.client.session == writer.session);
+    same.map(|activity| activity.multis_per_s).sum()
 }
 
 fn watch_storms(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<DiagnosticFinding> {
@@ -415,7 +414,7 @@ fn watch_storms(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Di
     let storms = busy.into_iter().filter_map(|(&znode, traffic)| {
         let (events, writes) = (traffic.rates.watch_events_per_s, writes_near(paths, znode));
         // The writes are unknown if they arrive at a member that sent no report, or if they are part of a multi, which
-        // counts only for the path of its first operation. The writer's total write rate then serves as an estimate.
+        // counts only for the path of its first operation. The writer's rate of multis then serves as an estimate.
         let fan_out = (writes > 0.0).then(|| events / writes);
         let estimated_writes =
             if writes > 0.0 { writes } else { traffic.writer.map_or(0.0, |it| multi_writes_by(reports, it)) };
@@ -576,7 +575,13 @@ mod tests {
         report.short.total += rates;
         let path = path.to_owned();
         report.short.paths.push(PathTrafficReport { path: path.clone(), rates, ..PathTrafficReport::default() });
-        report.short.clients.push(SessionTrafficReport { client: client(number), rates, op, path: Some(path) });
+        report.short.clients.push(SessionTrafficReport {
+            client: client(number),
+            rates,
+            multis_per_s: 0.0,
+            op,
+            path: Some(path),
+        });
     }
 
     fn observation(id: Option<i64>, state: MemberQueryOutcome<'_>) -> MemberDiagnosisInput<'_> {
@@ -662,16 +667,17 @@ mod tests {
     }
 
     /// Regression test: a multi counts for the path of its first operation, so a znode that a later operation changed
-    /// seemed to have no writes, and one event per write was reported as a storm.
+    /// seemed to have no writes, and one event per write was reported as a storm. The writer also reads, so `multi` is
+    /// not its most frequent operation.
     #[test]
     fn writes_in_a_multi_count_towards_the_fan_out() {
         for is_hidden in [false, true] {
-            for (writes, expected) in [(600.0, None), (20.0, Some(DiagnosticFindingKind::WatchStorm))] {
+            for (writes, is_storm) in [(600.0, false), (20.0, true)] {
                 let mut reports = ensemble();
-                add(&mut reports[0], 9, "/epoch", [0.0, writes, 0.0]);
+                add(&mut reports[0], 9, "/epoch", [2.0 * writes, writes, 0.0]);
                 add(&mut reports[1], 1, "/state", [0.0, 0.0, 600.0]);
                 add(&mut reports[2], 2, "/other", [0.0, 600.0, 0.0]);
-                reports[0].short.clients[0].op = "multi".to_owned();
+                reports[0].short.clients[0].multis_per_s = writes;
                 reports[1].short.paths[0].writer = Some(session_only(9));
                 if is_hidden {
                     reports[1].short.paths[0].writer = Some(ActivityReportClientInfo::default());
@@ -679,7 +685,8 @@ mod tests {
                         activity.client.session = None;
                     }
                 }
-                assert_eq!(findings(&reports).first().map(|finding| finding.kind), expected, "hidden: {is_hidden}");
+                let has_storm = findings(&reports).iter().any(|it| it.kind == DiagnosticFindingKind::WatchStorm);
+                assert_eq!(has_storm, is_storm, "hidden: {is_hidden}");
             }
         }
     }

@@ -249,7 +249,7 @@ mod tests {
             let mut report = MemberReport { id: Some(id), role: role.to_owned(), ..MemberReport::default() };
             let (op, path) = ("getData".to_owned(), path.to_owned());
             report.short.paths.push(PathTrafficReport { path: path.clone(), rates, ..PathTrafficReport::default() });
-            report.short.clients.push(SessionTrafficReport { client, rates, op, path: Some(path) });
+            report.short.clients.push(SessionTrafficReport { client, rates, multis_per_s: 0.0, op, path: Some(path) });
             report.history.push(MemberLoadSample { reads_per_s: requests, ..MemberLoadSample::default() });
             PolledMemberStatus { address: Some(format!("zk{id}:2181")), ..PolledMemberStatus::from_report(report) }
         });

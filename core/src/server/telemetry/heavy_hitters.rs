@@ -99,6 +99,8 @@ struct HeavyHitterEntry {
     paths: Vec<(Arc<str>, u64)>,
     /// For a path, the sessions that wrote it.
     writers: Vec<(i64, u64)>,
+    /// For a client, the number of its writes that are multis.
+    multis: u64,
     /// For a client, its latest details.
     client: Option<Arc<ActivityReportClientInfo>>,
     /// For a path, whether descendants were added to it.
@@ -140,6 +142,7 @@ impl HeavyHitterSketch {
         add(&mut entry.measures, measures);
         entry.ops.push((op, weight));
         entry.paths.extend(path);
+        entry.multis += u64::from(op == OpCodeMetricGroup::Multi) * weight;
         entry.client.get_or_insert_with(|| Arc::new(client.details()));
     }
 
@@ -211,6 +214,7 @@ impl HeavyHitterSketch {
         let clients = ranked(clients).map(|(_, entry)| SessionTrafficReport {
             client: entry.client.as_deref().cloned().unwrap_or_default(),
             rates: rates(entry.measures),
+            multis_per_s: per_second(entry.multis, duration_ms),
             op: entry.op(),
             path: entry.path(),
         });
@@ -244,6 +248,7 @@ impl HeavyHitterEntry {
         self.ops.extend_from_slice(&later.ops);
         self.paths.extend_from_slice(&later.paths);
         self.writers.extend_from_slice(&later.writers);
+        self.multis += later.multis;
         self.client = later.client.clone().or(self.client.take());
         self.is_subtree |= later.is_subtree;
     }
@@ -459,6 +464,23 @@ mod tests {
         fixture.end_second();
         let [short, _] = fixture.report();
         assert_eq!(short.paths[0].writer.as_ref().and_then(|writer| writer.session.as_deref()), Some("99"));
+    }
+
+    #[test]
+    fn multis_are_counted_for_a_client_that_mostly_reads() {
+        let mut fixture = HeavyHittersFixture::new();
+        for _ in 0..2 {
+            for (op, count) in
+                [(OpCodeMetricGroup::GetData, 9), (OpCodeMetricGroup::SetData, 2), (OpCodeMetricGroup::Multi, 3)]
+            {
+                (0..count).for_each(|_| fixture.send(1, op, "/state".to_owned(), 100));
+            }
+            fixture.end_second();
+        }
+        for hitters in fixture.report() {
+            let SessionTrafficReport { op, multis_per_s, .. } = &hitters.clients[0];
+            assert_eq!((op.as_str(), *multis_per_s), ("getData", 3.0));
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The operations by which traffic is counted, and the extraction of their paths.
 
-use crate::inspect::activity::{MULTI_OP, WATCH_EVENT_OP};
+use crate::inspect::activity::WATCH_EVENT_OP;
 use crate::wire::proto::EXTENSIONS_PATH;
 use crate::wire::{OpCode, path};
 
@@ -69,7 +69,7 @@ operations! {
     Delete = "delete", WRITE, Some(0);
     SetData = "setData", WRITE, Some(0);
     SetAcl = "setAcl", WRITE, Some(0);
-    Multi = MULTI_OP, WRITE, Some(MULTI_PATH_OFFSET);
+    Multi = "multi", WRITE, Some(MULTI_PATH_OFFSET);
     Reconfig = "reconfig", WRITE, None;
     CloseSession = "closeSession", WRITE, None;
     Other = "other", READ, None;
