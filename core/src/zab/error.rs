@@ -114,6 +114,12 @@ pub(super) enum RoleExitReason {
         /// The zxid of the oldest local snapshot.
         oldest: Zxid,
     },
+    /// The leader's TRUNC names the start of an epoch that precedes the in-memory log, so a SNAP sync is required.
+    #[error("cannot truncate to {to}: it is the start of an epoch, and not a logged transaction")]
+    TruncToEpochStart {
+        /// The requested end of the log.
+        to: Zxid,
+    },
     /// The leader's history lacks a committed transaction, so the learner refuses to sync.
     #[error("the leader would roll this member back to {to}, but {committed} is committed")]
     WouldLoseCommitted {

@@ -102,6 +102,7 @@ scenarios! {
     reconnecting_follower_keeps_outstanding_proposals
     reconnecting_learners_do_not_sustain_a_leader
     removed_leader_hands_over
+    requested_snapshot_may_precede_the_last_commit
     resigning_leader_commits_outstanding_proposals
     resigning_leader_waits_at_most_half_a_tick
     same_zxid_with_another_transaction_is_refused
@@ -127,6 +128,8 @@ scenarios! {
     trunc_below_oldest_snapshot_requests_a_snapshot
     trunc_below_the_window_keeps_acked_proposals
     trunc_keeps_entries_that_the_leader_resends
+    trunc_of_an_earlier_epoch_does_not_excuse_an_older_snapshot
+    trunc_to_epoch_start_before_the_window_requests_a_snapshot
     trunc_to_epoch_start_keeps_that_epochs_entries
     truncated_reconfig_no_longer_counts
     unrequested_older_snapshot_suspends_voting

@@ -104,6 +104,8 @@ pub(super) struct Learner {
     is_reading: bool,
     /// Whether this learner needs a SNAP sync because it cannot apply the leader's TRUNC or DIFF.
     wants_snapshot: bool,
+    /// The leader's epoch when it sent a TRUNC that kept all commits of this learner, but could not be applied.
+    unapplied_trunc_epoch: Option<u32>,
     /// The configuration stored in the snapshot being received.
     snapshot_members: Option<EnsembleConfig>,
     /// The leader designated by the last committed reconfiguration.
@@ -177,6 +179,7 @@ impl Learner {
             timeout_at_ms: now_ms + core.config.init_ms(),
             is_reading: true,
             wants_snapshot: false,
+            unapplied_trunc_epoch: None,
             snapshot_members: None,
             designated: None,
             leader_runs_menagerie: false,
@@ -336,7 +339,7 @@ impl Learner {
     fn is_solved_by_snapshot(&self, reason: RoleExitReason) -> bool {
         match reason {
             _ if self.is_copying() => false,
-            RoleExitReason::TruncBelowOldestSnapshot { .. } => true,
+            RoleExitReason::TruncBelowOldestSnapshot { .. } | RoleExitReason::TruncToEpochStart { .. } => true,
             // A ZooKeeper 3.9.3 leader can omit transactions from a DIFF (ZOOKEEPER-4925).
             RoleExitReason::Gap { .. } => self.stage == LearnerStage::Syncing,
             _ => false,
@@ -358,8 +361,8 @@ impl Learner {
         core.emit(ZabOutput::Disconnect { link });
         self.stage = LearnerStage::Connecting { retry_at_ms: Some(now_ms + MIN_RECONNECT_DELAY_MS) };
         self.to_ack.clear();
-        if let RoleExitReason::TruncBelowOldestSnapshot { to, .. } = reason {
-            self.matched = to;
+        if let RoleExitReason::TruncBelowOldestSnapshot { to, .. } | RoleExitReason::TruncToEpochStart { to } = reason {
+            (self.matched, self.unapplied_trunc_epoch) = (to, Some(self.epoch));
         }
         (self.connect_attempts, self.is_reading, self.wants_snapshot) = (1, true, true);
         Ok(())

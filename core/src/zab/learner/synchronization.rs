@@ -32,10 +32,7 @@ impl Learner {
             }
             ZabPacket::Snap { zxid } => {
                 self.reject_later_epoch(zxid)?;
-                // Refuse a snapshot from before this member's last commit, unless this member has lost its history. It
-                // can then sync only by snapshot, and a leader that is not established yet may send an older one,
-                // followed by the rest of its log.
-                if core.epochs.has_history() {
+                if !self.accepts_older_snapshot(core) {
                     self.ensure_starts_after_committed(core, zxid)?;
                 }
                 self.stage = LearnerStage::ReceivingSnapshot { zxid };
@@ -48,6 +45,17 @@ impl Learner {
             _ => return Err(RoleExitReason::Unexpected(packet.kind())),
         }
         Ok(())
+    }
+
+    /// Returns whether to accept a snapshot from before this member's last commit.
+    ///
+    /// A leader that is not established yet may send one, followed by the rest of its log. It has no newer one until it
+    /// is established, which may need this member. So the snapshot is accepted if this member has lost its history, or
+    /// if the leader's TRUNC has shown that its log has that commit. A commit in the leader's own epoch shows that the
+    /// leader is established, so a later attempt gets a newer snapshot.
+    fn accepts_older_snapshot(&self, core: &ZabPeerCore) -> bool {
+        !core.epochs.has_history()
+            || (self.unapplied_trunc_epoch == Some(self.epoch) && core.log.committed().epoch() < self.epoch)
     }
 
     /// Fails if a sync that immediately discards everything after `start` would drop a committed transaction.
@@ -80,6 +88,10 @@ impl Learner {
                 // This TRUNC cannot be applied lazily, because the entries to compare are not in memory.
                 if self.may_have_counted_acks(core) {
                     return Err(RoleExitReason::WouldLoseAcked { last: core.log.last(), to });
+                }
+                // The start of an epoch is not in the log on disk, so only a snapshot can restore the state at `to`.
+                if to.counter() == 0 && to > core.oldest_snapshot {
+                    return Err(RoleExitReason::TruncToEpochStart { to });
                 }
                 truncate_log(core, to)?;
             }

@@ -83,12 +83,14 @@ fn apply_input(peer: &mut ZabPeer, line: &str, last_seq: u64, out: &mut String) 
 /// - `limits 1 2`: the maximum numbers of concurrent SNAP syncs and DIFF syncs.
 /// - `bytes 200 100`: the in-flight limit per learner and the disk backlog limit.
 /// - `oldest 1:3`: the zxid of the oldest snapshot.
+/// - `committed 1:2`: the last commit that was recorded before the restart.
 fn parse_member(line: &str) -> ZabPeer {
     let mut tokens = ZabScriptLineTokens::new(line);
     let id = tokens.number() as i64;
     let mut ensemble = String::new();
     let (mut epochs, mut log, mut limits, mut section) = (Vec::new(), Vec::new(), vec![10, 100], "");
-    let (mut bytes, mut oldest_snapshot, mut compares_digests) = (Vec::new(), Zxid::ZERO, false);
+    let (mut bytes, mut compares_digests) = (Vec::new(), false);
+    let (mut oldest_snapshot, mut committed) = (Zxid::ZERO, Zxid::ZERO);
     let (mut reconfig_enabled, mut force_snapshot_sync, mut reads_history, mut history) = (false, false, false, "");
     while let Some(word) = tokens.try_next() {
         match (section, word) {
@@ -100,9 +102,10 @@ fn parse_member(line: &str) -> ZabPeer {
             (_, "voters" | "observers" | "epochs" | "log") => section = word,
             (_, "limits") => (limits, section) = (Vec::new(), word),
             ("limits", limit) => limits.push(limit.parse().unwrap()),
-            (_, "bytes" | "oldest") => section = word,
+            (_, "bytes" | "oldest" | "committed") => section = word,
             ("bytes", limit) => bytes.push(limit.parse().unwrap()),
             ("oldest", state) => oldest_snapshot = zxid(state),
+            ("committed", last) => committed = zxid(last),
             ("voters", voter) => writeln!(ensemble, "server.{voter}=host{voter}:1:2").unwrap(),
             ("observers", observer) => writeln!(ensemble, "server.{observer}=host{observer}:1:2:observer").unwrap(),
             ("epochs", epoch) => epochs.push(epoch.parse().unwrap()),
@@ -127,7 +130,8 @@ fn parse_member(line: &str) -> ZabPeer {
     };
     let entry = |zxid: &Zxid| LogEntry { zxid: *zxid, payload: Bytes::from_static(b"old") };
     let entries = log[1..].iter().map(entry).collect();
-    let log = InMemoryTxnLogTail::new(log[0], entries, WINDOW, usize::MAX);
+    let mut log = InMemoryTxnLogTail::new(log[0], entries, WINDOW, usize::MAX);
+    log.assume_committed(committed);
     let epochs = match history {
         "data-lost" => ZabEpochState::without_history(epochs[0]),
         "unconfirmed" => ZabEpochState::unconfirmed(),
