@@ -87,15 +87,23 @@ pub fn oldest_snapshot(disk: &dyn Disk, dir: &Path) -> Result<Option<Zxid>, Erro
     Ok(None)
 }
 
-/// Checks that the logs in `dir` contain every transaction after `base`, up to and including `to`.
+/// Checks that the logs in `dir` contain every transaction after `base`, up to and including `to`. `expected`
+/// lists zxids that the log is known to have contained, and reveals a gap at the end of an epoch.
 ///
 /// # Errors
 /// Returns [`Error::NotLogged`] if a transaction is missing, [`Error::Corrupt`] or [`Error::Io`].
-pub(super) fn check_replay(disk: &Arc<dyn Disk>, dir: &Path, base: Zxid, to: Zxid, limit: usize) -> Result<(), Error> {
+pub(super) fn check_replay(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    base: Zxid,
+    to: Zxid,
+    expected: Vec<Zxid>,
+    limit: usize,
+) -> Result<(), Error> {
     if base == to {
         return Ok(());
     }
-    let mut log = LogIterator::from_zxid(disk, dir, base.next(), limit)?;
+    let mut log = LogIterator::from_zxid(disk, dir, base.next(), limit)?.expecting(expected);
     let mut reached = base;
     while reached < to {
         match log.next_entry()? {

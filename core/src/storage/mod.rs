@@ -81,7 +81,7 @@ pub use member_markers::{MemberMarkerFileKind, write_my_id};
 pub use recent::{LogRangeIterator, RecentTxnLogEntries, log_range, recent_entries};
 pub use recovery::{
     RecoveredData, SalvagedState, check_file_locations, recover, recover_from_snapshot, recover_read_only, salvage,
-    skipped_snapshot_zxids, state_at,
+    skipped_snapshot_zxids, state_at, zxids_required_for_replay,
 };
 pub use report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport};
 pub use retention::{has_autopurge_marker, purge, purge_closed_logs, write_autopurge_marker};

@@ -17,7 +17,7 @@ use super::log_reader::{LogFileEndState, LogReader};
 use super::read_ahead::{BATCH_BYTES, read_ahead};
 use super::report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport};
 use super::snapshot::{self, LoadedSnapshotImage, SnapshotDigest};
-use super::watermarks::DurableZxidWatermarks;
+use super::watermarks::{DurableZxidWatermarks, durable_zxids};
 use super::{Disk, Error, SnapshotFile, StorageRecoveryOptions, install};
 use crate::state::tree::{DataTree, DataTreeChange, TxnApplyResult};
 use crate::wire::Zxid;
@@ -332,6 +332,16 @@ pub fn skipped_snapshot_zxids(
         }
     }
     Ok(zxids)
+}
+
+/// Returns the zxids that the log must not skip if it is replayed from the snapshot at `base` up to `to`: the
+/// watermarks, and the zxids of the snapshots in between.
+///
+/// # Errors
+/// Returns [`Error::Io`].
+pub fn zxids_required_for_replay(disk: &dyn Disk, snap_dir: &Path, base: Zxid, to: Zxid) -> Result<Vec<Zxid>, Error> {
+    let between = snapshot_files(disk, snap_dir)?.into_iter().filter(|file| base < file.zxid && file.zxid <= to);
+    Ok([durable_zxids(disk, snap_dir)?, skipped_snapshot_zxids(disk, between)?].concat())
 }
 
 type LogFileEndStates = Vec<(PathBuf, LogFileEndState)>;

@@ -278,7 +278,8 @@ impl LogAndSnapshotStore {
     fn snapshots_after(&self, to: Zxid) -> Result<Vec<PathBuf>, Error> {
         let limit = self.options.recover.max_entry_bytes;
         let base = base_snapshot(self.disk.as_ref(), &self.snap_dir, to, limit, |_| {})?;
-        check_replay(&self.disk, &self.log_dir, base.zxid, to, limit)?;
+        let expected = recovery::zxids_required_for_replay(self.disk.as_ref(), &self.snap_dir, base.zxid, to)?;
+        check_replay(&self.disk, &self.log_dir, base.zxid, to, expected, limit)?;
         Ok(base.later)
     }
 

@@ -108,6 +108,18 @@ fn is_kept(mem: &MemDisk, path: &str, zxid: Zxid) -> bool {
     mem.len(&aside).is_ok()
 }
 
+/// Regression test: the truncation overlooked a missing epoch, and removed the only snapshot that contained it.
+#[test]
+fn truncation_across_a_known_gap_changes_nothing() {
+    let (mem, history) = member();
+    history.write_snapshot(&mem, SNAP);
+    remove(&mem, LOGS[1]);
+    let refused = start(&mem).store.truncate(Zxid::new(3, 2)).unwrap_err();
+    assert!(refused.needs_snapshot(), "{refused}");
+    let started = start(&mem);
+    assert_eq!((started.history, started.data.last_zxid), (INTACT, LAST));
+}
+
 #[test]
 fn loss_of_any_needed_file_is_detected_and_undone_by_putting_it_back() {
     for path in LOGS.into_iter().chain(["/data/snapshot.0", "/data/acceptedEpoch", "/data/currentEpoch"]) {

@@ -10,8 +10,8 @@ use menagerie_core::storage::disk::{WritableFile, exists};
 use menagerie_core::storage::snapshot::SnapshotReader;
 use menagerie_core::storage::{
     DirLock, Disk, Error, LogIterator, LogReader, RealDisk, SnapshotFile, WATERMARKS_FILE, base_snapshot,
-    check_file_locations, check_no_pending_snapshot, commit_marker, durable_zxids, forget_history, lock, log_files,
-    logs_to_truncate, skipped_snapshot_zxids, snapshot_files,
+    check_file_locations, check_no_pending_snapshot, commit_marker, forget_history, lock, log_files, logs_to_truncate,
+    snapshot_files, zxids_required_for_replay,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::txn::DIGEST_VERSION;
@@ -222,11 +222,8 @@ fn check_replay(
     if base >= to {
         return Ok(());
     }
-    let mut durable = durable_zxids(tool.disk.as_ref(), snap_dir)?;
-    let mut skipped = snapshot_files(tool.disk.as_ref(), snap_dir)?;
-    skipped.retain(|file| base < file.zxid && file.zxid <= to);
-    durable.extend(skipped_snapshot_zxids(tool.disk.as_ref(), skipped)?);
-    let mut log = LogIterator::from_zxid(&tool.disk, dir, base.next(), max_buffer)?.expecting(durable);
+    let required = zxids_required_for_replay(tool.disk.as_ref(), snap_dir, base, to)?;
+    let mut log = LogIterator::from_zxid(&tool.disk, dir, base.next(), max_buffer)?.expecting(required);
     while let Some(entry) = log.next_entry()? {
         entry.decode()?;
         if entry.zxid >= to {
