@@ -394,6 +394,37 @@ fn check_and_apply_agree_about_the_whitelist() {
     ensemble.assert_passes(&["--without-digests"]);
 }
 
+/// Regression test: with digests disabled, the check passed, and the step then waited for a digest that never came.
+#[test]
+fn disabled_digests_are_a_blocker() {
+    let zeros: StubResponseEditFn =
+        |id, text| if text.is_empty() { "100000000: 0\n".to_owned() } else { AS_ZOOKEEPER(id, text) };
+    for (setting, edit) in [("digest.enabled=false", AS_ZOOKEEPER), ("", zeros)] {
+        let ensemble = StubEnsemble::start(&format!("4lw.commands.whitelist=*\n{setting}"), edit);
+        ensemble.assert_reports(&[], 1, "disables tree digests");
+        ensemble.assert_passes(&["--without-digests"]);
+    }
+}
+
+/// Regression test: ZooKeeper lists zeros if digests are disabled, and `migrate` reported them as a different tree.
+#[test]
+fn member_without_digests_has_not_diverged() {
+    let edit: StubResponseEditFn =
+        |id, text| if text.is_empty() { format!("100000000: {}\n", if id == 1 { 7 } else { 0 }) } else { text };
+    StubEnsemble::start("", edit).assert_reports(&["--apply", "--without-digests", "--timeout", "20"], 0, "healthy");
+}
+
+/// Regression test: a member that did not serve at its `--connect` address was reported as lacking an address.
+#[test]
+fn member_that_is_down_is_not_reported_as_missing_from_connect() {
+    let ensemble = StubEnsemble::start("", |id, text| if id == 2 { String::new() } else { text });
+    let text = fs::read_to_string(&ensemble.file).unwrap();
+    let clients: Vec<_> = text.lines().filter_map(|line| Some(line.split_once(';')?.1)).collect();
+    let alias = clients[1].replace("127.0.0.1", "localhost");
+    let options = ["--without-digests", "--connect", &[clients[0], &alias, clients[2]].join(",")];
+    ensemble.assert_reports(&options, 1, &format!("not identified; it may be at {alias}"));
+}
+
 /// A repeated `--apply` can fail because another member is down. A rollback of the local member would then stop the
 /// ensemble.
 #[test]

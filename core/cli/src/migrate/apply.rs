@@ -316,8 +316,8 @@ impl MemberMigrationRunner<'_> {
         let compared_at = digests::compared_at(survey, self.step.id, leader);
         if compared_at.is_none() && !self.options.without_digests {
             return Err(
-                "its tree could not be compared, because it or the leader does not answer `hash`. Add `hash` to \
-                 4lw.commands.whitelist, or pass --without-digests"
+                "its tree could not be compared, because it or the leader does not answer `hash` or has digests \
+                 disabled. Add `hash` to 4lw.commands.whitelist and enable digests, or pass --without-digests"
                     .to_owned(),
             );
         }

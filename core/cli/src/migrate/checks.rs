@@ -92,12 +92,22 @@ pub(super) fn has_blocker(findings: &[MigrationFinding]) -> bool {
 /// Returns a blocker for each serving member whose tree digest would be unavailable for the comparison after a step.
 ///
 /// That is the case if the member does not answer `hash` now, or if its `zoo.cfg` does not allow `hash`: a whitelist
-/// set by JVM flags may be lost when the member is replaced.
+/// set by JVM flags may be lost when the member is replaced. It is also the case if the member computes no digests.
 pub(super) fn find_digest_blockers(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
     let mut list = MigrationFindingCollector(Vec::new());
     for (id, member) in &survey.members {
         let Some(info) = member.info() else { continue };
-        let allowed = survey.local.get(id).is_none_or(|local| local.config.four_letter_words.allows("hash"));
+        let config = survey.local.get(id).map(|local| &local.config);
+        if info.has_digests_disabled() || config.is_some_and(|config| !config.digest_enabled) {
+            let remedy = "remove digest.enabled=false from its zoo.cfg and JVM flags and restart it, or pass \
+                          --without-digests";
+            list.add_blocker(
+                Some(*id),
+                "its configuration disables tree digests, which are needed to compare trees",
+                remedy,
+            );
+        }
+        let allowed = config.is_none_or(|config| config.four_letter_words.allows("hash"));
         let description = match (&info.digests, allowed) {
             (None, _) => "does not answer `hash`, which is needed to compare trees",
             (_, false) => "its zoo.cfg does not allow `hash`, which is needed to compare its tree after the step",
@@ -233,6 +243,9 @@ impl MigrationFindingCollector {
     }
 
     fn check_members(&mut self, survey: &EnsembleSurvey, goal: ServerImplementation) {
+        // A server that does not serve cannot report its id, so it may be any of the members without an address.
+        let not_serving = survey.unidentified.iter().filter(|(_, state)| state.info().is_none());
+        let candidates: Vec<_> = not_serving.map(|(address, _)| address.to_string()).collect();
         for (id, member) in &survey.members {
             let id = Some(*id);
             match (&member.state, &member.address) {
@@ -245,6 +258,11 @@ impl MigrationFindingCollector {
                     let description = format!("unreachable at {address}: {reason}");
                     let remedy =
                         "start it, or remove it from the member list; no other member may be stopped while it is down";
+                    self.add_blocker(id, description, remedy);
+                }
+                (SurveyedServerState::Unreachable(_), None) if !candidates.is_empty() => {
+                    let description = format!("not identified; it may be at {}", candidates.join(" or "));
+                    let remedy = "start it and wait until it serves, or pass its client address with --connect";
                     self.add_blocker(id, description, remedy);
                 }
                 (SurveyedServerState::Unreachable(_), None) => {

@@ -29,7 +29,7 @@ pub(super) fn compare(left: &BTreeMap<u64, u64>, right: &BTreeMap<u64, u64>) -> 
 
 /// Returns `(id, other_id, zxid)` for each pair of members whose trees differ.
 pub(super) fn disagreements(survey: &EnsembleSurvey) -> Vec<(i64, i64, u64)> {
-    let known = survey.members.iter().filter_map(|(id, member)| Some((*id, member.info()?.digests.as_ref()?)));
+    let known = survey.members.iter().filter_map(|(id, member)| Some((*id, member.info()?.comparable_digests()?)));
     let known: Vec<_> = known.collect();
     let mut found = Vec::new();
     for (index, (id, digests)) in known.iter().enumerate() {
@@ -41,9 +41,9 @@ pub(super) fn disagreements(survey: &EnsembleSurvey) -> Vec<(i64, i64, u64)> {
 }
 
 /// Returns the number of zxids at which member `id` can be compared with the leader. If `id` is the leader, uses the
-/// member with which it has the most zxids in common. Returns `None` if either side does not answer `hash`.
+/// member with which it has the most zxids in common. Returns `None` if either side has no comparable digests.
 pub(super) fn compared_at(survey: &EnsembleSurvey, id: i64, leader: i64) -> Option<usize> {
-    let digests = |id: &i64| survey.members.get(id)?.info()?.digests.as_ref();
+    let digests = |id: &i64| survey.members.get(id)?.info()?.comparable_digests();
     let own = digests(&id)?;
     let others = survey.members.keys().filter(|other| **other != id && (id == leader || **other == leader));
     others.filter_map(digests).map(|theirs| compare(own, theirs).common).max()

@@ -77,7 +77,7 @@ impl MigrationReporter {
         let compared = match result.compared_at {
             Some(0) => "no common digest to compare yet".to_owned(),
             Some(_) => format!("its tree matches {compared_with} at the last common digest"),
-            None => "its tree was not compared, because `hash` is unavailable".to_owned(),
+            None => "its tree was not compared, because `hash` or the digests are unavailable".to_owned(),
         };
         let to_text = || {
             format!(

@@ -95,6 +95,16 @@ impl ParsedFourLetterResponses {
         })
     }
 
+    /// Returns whether `hash` lists only zeros, as ZooKeeper does if its digests are disabled.
+    pub(super) fn has_digests_disabled(&self) -> bool {
+        self.digests.as_ref().is_some_and(|digests| !digests.is_empty() && digests.values().all(|digest| *digest == 0))
+    }
+
+    /// Returns the tree digests by zxid, or `None` if the server does not answer `hash` or has digests disabled.
+    pub(super) fn comparable_digests(&self) -> Option<&BTreeMap<u64, u64>> {
+        self.digests.as_ref().filter(|_| !self.has_digests_disabled())
+    }
+
     /// Returns whether the server is a leader, follower or observer.
     pub(super) fn is_in_ensemble(&self) -> bool {
         ["leader", "follower", "observer"].contains(&self.mode.as_str())

@@ -139,10 +139,13 @@ fn verify_command(step: &MemberMigrationPlan) -> String {
 
 /// Returns a summary of how many digests each member has in common with the leader.
 fn digest_summary(survey: &EnsembleSurvey) -> String {
-    let leader = survey.leader().and_then(|(id, info)| Some((id, info.digests.as_ref()?)));
+    let leader = survey.leader().and_then(|(id, info)| Some((id, info.comparable_digests()?)));
     let Some((leader, leader_digests)) = leader else {
         let reason = match survey.leaders().len() {
             0 => "no leader was reached",
+            1 if survey.leader().is_some_and(|(_, info)| info.has_digests_disabled()) => {
+                "the leader has digests disabled"
+            }
             1 => "the leader does not answer `hash`",
             _ => "several members claim to be the leader",
         };
@@ -150,7 +153,7 @@ fn digest_summary(survey: &EnsembleSurvey) -> String {
     };
     let others = survey.members.iter().filter(|(id, _)| **id != leader);
     let with = |(id, member): (&i64, &MigrationMemberStatus)| {
-        let common = member.info().and_then(|info: &ParsedFourLetterResponses| info.digests.as_ref());
+        let common = member.info().and_then(ParsedFourLetterResponses::comparable_digests);
         let common = common.map(|digests| digests::compare(digests, leader_digests).common);
         common.map(|common| format!("{common} for server.{id}"))
     };
