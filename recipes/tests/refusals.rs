@@ -464,6 +464,20 @@ async fn election_shutdown_reports_a_refused_release() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a waiting candidate reported a clean shutdown although its znode remained, and later led.
+#[tokio::test]
+async fn shutdown_of_a_waiting_candidate_reports_a_refused_delete() -> TestResult {
+    let (_service, client, path) = start_with_undeletable_candidates().await?;
+    let _leader = Election::campaign(&path, "host-1").on(&client).await?;
+    let run = Election::run(&path, "host-2", |_| std::future::pending::<ControlFlow<()>>()).on(&client);
+    let mut role = run.role();
+    let waiting = async move {
+        drop(role.wait_for(|role| matches!(role, CandidateRole::Follower { .. })).await);
+    };
+    assert_client_error(soon("the run ends", Box::pin(run.until(waiting))).await?, ErrorCode::NoAuth);
+    Ok(())
+}
+
 /// Regression test: `acquire_all` started over after a disconnect, and waited forever behind its own znode for the
 /// first lock, which it was not allowed to delete.
 #[tokio::test]

@@ -383,6 +383,20 @@ async fn runner_shutdown_reports_a_refused_release() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a waiting runner reported a clean shutdown although its znode remained, and later led.
+#[tokio::test]
+async fn shutdown_of_a_waiting_runner_reports_a_refused_delete() -> TestResult {
+    let (service, _client, mut hourly) = start_hourly(|schedule| schedule).await?;
+    let (runners, stop) = (service.path("hourly/runners"), hourly.add_stoppable_runner());
+    wait_for_children(&service, &runners, 2).await?;
+    // The runners share a session, so this run starts after the second one has received the reply to its create.
+    let _run = hourly.run_at(HOUR).await?;
+    service.set_permissions(&runners, "crwa").await?;
+    drop(stop);
+    assert_client_error(hourly.runner_result().await?, ErrorCode::NoAuth);
+    Ok(())
+}
+
 /// Regression test: after a long outage, a runner that was asked to shut down first counted every missed tick.
 #[tokio::test]
 async fn shutdown_does_not_wait_until_a_long_outage_is_counted() -> TestResult {

@@ -109,8 +109,8 @@ where
 {
     /// Runs the election until `shutdown` resolves, and then shuts down gracefully.
     ///
-    /// A waiting candidate leaves the queue. A leader is notified through
-    /// [`LeadershipContext::shutdown_requested`], keeps the leadership until its work finishes, and then resigns.
+    /// A waiting candidate leaves the queue, and waits for the server's reply if it is connected. A leader is notified
+    /// through [`LeadershipContext::shutdown_requested`], keeps the leadership until its work finishes, and resigns.
     /// There is no time limit for the work. Returns `Some` if the work returned `ControlFlow::Break`, and `None`
     /// otherwise.
     ///
@@ -134,7 +134,8 @@ where
     /// ```
     ///
     /// # Errors
-    /// The same as when the builder is awaited directly.
+    /// The same as when the builder is awaited directly. Also fails if the server rejects the deletion of a waiting
+    /// candidate's znode.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the work and leaves the queue in the background.
@@ -244,16 +245,17 @@ where
         role.send_if_modified(|known| std::mem::replace(known, new) != new);
     };
     let campaign = async {
-        let mut entry = candidate.enqueue(client).await?;
-        entry.wait_turn_with_progress(|position| set_role(CandidateRole::Follower { position })).await?;
+        let Some(entry) = shutdown.run_until_requested(candidate.enqueue(client)).await else { return Ok(None) };
+        let won =
+            entry?.wait_turn_or_leave(shutdown, |position| set_role(CandidateRole::Follower { position })).await?;
         let CandidateOptions { path, id, hold_options, .. } = candidate.clone();
-        Ok::<_, Error>(LeadershipGuard::new(entry.into_held(hold_options), path, id))
+        Ok::<_, Error>(won.map(|entry| LeadershipGuard::new(entry.into_held(hold_options), path, id)))
     };
     // Each campaign gets its own span. The work runs outside it, because the work may join other wait queues, which
     // record into the current span.
-    let won = shutdown.run_until_requested(campaign.instrument(candidate.span())).await;
-    let Some(won) = won else { return Ok(ControlFlow::Continue(())) };
-    let mut leadership = won?;
+    let Some(mut leadership) = campaign.instrument(candidate.span()).await? else {
+        return Ok(ControlFlow::Continue(()));
+    };
     loop {
         set_role(CandidateRole::Leader { epoch: leadership.epoch() });
         let done = tokio::select! {

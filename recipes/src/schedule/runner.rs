@@ -119,8 +119,7 @@ impl Schedule {
         F: FnMut(ScheduleTick) -> W,
         W: Future<Output = Result<(), HandlerError>> + Send,
     {
-        let campaign = retry::until_within_quota(|| self.campaign(session));
-        let Some(held) = shutdown.run_until_requested(campaign).await.transpose()? else { return Ok(()) };
+        let Some(held) = self.campaign(session, shutdown).await? else { return Ok(()) };
         let mut runs = ActiveScheduleRuns::new(self.stop_grace);
         let term = ScheduleLeaderTerm {
             schedule: self,
@@ -161,7 +160,8 @@ impl Schedule {
         ended
     }
 
-    async fn campaign(&self, session: &Client) -> Result<HeldResource, Error> {
+    /// Waits for the leadership. Returns `None` on shutdown.
+    async fn campaign(&self, session: &Client, shutdown: &ShutdownSignal) -> Result<Option<HeldResource>, Error> {
         let queue = WaitQueue {
             client: session.clone(),
             directory: path::join(&self.path, "runners"),
@@ -171,9 +171,10 @@ impl Schedule {
             parents: MissingParentPolicy::Persistent,
             recipe: RECIPE,
         };
-        let mut entry = queue.enqueue().await?;
-        entry.wait_turn().await?;
-        Ok(entry.into_held(GuardLifetimeOptions { loss_policy: self.loss_policy, ..GuardLifetimeOptions::new(RECIPE) }))
+        let enqueue = retry::until_within_quota(|| queue.enqueue());
+        let Some(entry) = shutdown.run_until_requested(enqueue).await.transpose()? else { return Ok(None) };
+        let options = GuardLifetimeOptions { loss_policy: self.loss_policy, ..GuardLifetimeOptions::new(RECIPE) };
+        Ok(entry.wait_turn_or_leave(shutdown, |_| {}).await?.map(|entry| entry.into_held(options)))
     }
 
     /// Records the ticks that can no longer start at `now`. If `status.next` is then due and can still start, returns

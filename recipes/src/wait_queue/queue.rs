@@ -16,6 +16,7 @@ use crate::common::request_size;
 use crate::common::retry::{
     await_or_retry, children_or_empty, has_cleanup_backlog, if_exists, until_answered, until_writable,
 };
+use crate::common::shutdown::ShutdownSignal;
 use crate::common::{metrics, random};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node_lazily};
@@ -251,6 +252,30 @@ impl WaitQueueEntry {
             let span = debug_span!("lock.wait", path = self.node.path, ahead = ahead.count, predecessor = nearest);
             self.wait_for(&path::join(&self.directory, &nearest)).instrument(span).await?;
         }
+    }
+
+    /// Like [`WaitQueueEntry::wait_turn_with_progress`], but leaves the queue and returns `None` on shutdown.
+    ///
+    /// A connected client waits for the delete, so that its process can exit without blocking the next contender until
+    /// the session expires. Otherwise the delete continues in the background.
+    ///
+    /// # Errors
+    /// Also fails if the server rejects the delete.
+    pub(crate) async fn wait_turn_or_leave(
+        mut self,
+        shutdown: &ShutdownSignal,
+        on_position: impl Fn(usize),
+    ) -> Result<Option<Self>, Error> {
+        if let Some(waited) = shutdown.run_until_requested(self.wait_turn_with_progress(on_position)).await {
+            return waited.map(|()| Some(self));
+        }
+        if self.client.state() == SessionState::Connected
+            && let Err(error) = self.leave().await
+            && error.is_rejection()
+        {
+            return Err(error);
+        }
+        Ok(None)
     }
 
     pub(crate) fn client(&self) -> &Client {
