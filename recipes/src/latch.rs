@@ -18,6 +18,7 @@
 //! * **Fencing.** None: a latch has no owner.
 //! * **Layout.** The persistent znode `<path>` stores the remaining count in decimal. Each decrement also creates a
 //!   short-lived ephemeral child `_r_<uuid>`, which detects a repeated write. [`Latch::reset`] deletes the znode.
+//!   Without the `DELETE` permission on `<path>`, that child stays until its session ends, and `reset` waits that long.
 //! * **Cost.** Concurrent decrements through one client share one sync, one read and two writes. Decrements from
 //!   different clients conflict and are retried, so `n` clients that count down together send up to `n`²/2 writes.
 //! * **Testing.** Tested with lost replies and disconnects.

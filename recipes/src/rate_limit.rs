@@ -55,6 +55,7 @@
 //!
 //! `<path>` holds the time up to which permits have been granted, as decimal microseconds since the Unix epoch. Each
 //! write also creates a receipt, an ephemeral child `_r_<uuid>` that exists for one round trip and makes retries safe.
+//! Without the `DELETE` permission on `<path>`, each write leaves its receipt behind until the session ends.
 //! An empty znode means that no permit has been granted yet. Do not use another recipe's container parent as `<path>`:
 //! the server deletes it once it has no children, and the limiter then allows a new burst.
 //!

@@ -41,7 +41,8 @@
 //!
 //! The znode's data is the value as a big-endian integer, in Apache Curator's format: 8 bytes (`DistributedAtomicLong`)
 //! or 4 bytes (`SharedCount`, `DistributedAtomicInteger`). Receipts are ephemeral children named `_r_<uuid>` that exist
-//! for one round trip.
+//! for one round trip. A writer needs the `CREATE` and `DELETE` permissions for them. Without `DELETE`, each write
+//! leaves its receipt behind until the session ends.
 //!
 //! # Test coverage
 //!

@@ -39,7 +39,8 @@
 //! # Znode layout
 //!
 //! The encoded value is the entire data of one znode, as in Apache Curator's `SharedValue`. Receipts are ephemeral
-//! children named `_r_<uuid>` that exist for one round trip.
+//! children named `_r_<uuid>` that exist for one round trip. A writer needs the `CREATE` and `DELETE` permissions for
+//! them. Without `DELETE`, each write leaves its receipt behind until the session ends.
 //!
 //! # Test coverage
 //!

@@ -47,8 +47,8 @@
 //!
 //! Messages are persistent or TTL znodes `<topic>/messages/message-<sequence>` that hold the unframed payload. Each
 //! publish also creates a receipt, an ephemeral znode `<topic>/receipts/_r_<uuid>` that makes retries safe and is
-//! deleted when the publish ends. The `messages` directory is persistent, because its sequence counter reveals missed
-//! messages.
+//! deleted when the publish ends. Without the `DELETE` permission on `receipts`, it stays until the session ends. The
+//! `messages` directory is persistent, because its sequence counter reveals missed messages.
 //!
 //! # Test coverage
 //!
