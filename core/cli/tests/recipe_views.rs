@@ -44,7 +44,7 @@ impl ShellFixture {
         for _ in 0..30 {
             let began = tokio::time::Instant::now();
             output = self.run(line).await;
-            // A run below the 2 s timeout has no reason to omit them.
+            // If the command took less than 2 s, its `cons` query did not time out, so a retry adds no addresses.
             if output.contains("127.0.0.1:") || began.elapsed().as_secs() < 2 {
                 break;
             }

@@ -58,7 +58,7 @@ const READ_COST_PER_COST: usize = 2048;
 
 /// Whether a write may be dispatched now, or when to ask again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FairnessDelayDecision {
+pub enum ClientWriteDispatchDecision {
     /// Dispatch the write now.
     Now,
     /// Ask again after the next reply to a write of this connection.
@@ -104,24 +104,24 @@ impl InflightWriteCostBudget {
         session: i64,
         cost: u64,
         now_ms: u64,
-    ) -> FairnessDelayDecision {
+    ) -> ClientWriteDispatchDecision {
         if self.in_flight + cost <= WINDOW_COST {
-            return FairnessDelayDecision::Now;
+            return ClientWriteDispatchDecision::Now;
         }
         let state = load.lock();
         if cost >= HUGE_COST {
             return match state.pause_end_ms(session, now_ms) {
                 // An earlier write that is still in flight may add to this write's delay. Its actual cost is recorded
                 // only when it commits, so wait for its reply.
-                Some(_) if self.in_flight > 0 => FairnessDelayDecision::AfterReply,
-                Some(end_ms) if end_ms > now_ms => FairnessDelayDecision::At(end_ms),
-                _ => FairnessDelayDecision::Now,
+                Some(_) if self.in_flight > 0 => ClientWriteDispatchDecision::AfterReply,
+                Some(end_ms) if end_ms > now_ms => ClientWriteDispatchDecision::At(end_ms),
+                _ => ClientWriteDispatchDecision::Now,
             };
         }
         if self.in_flight == 0 || !state.has_light_writer(session, now_ms) || self.take_burst(cost) {
-            FairnessDelayDecision::Now
+            ClientWriteDispatchDecision::Now
         } else {
-            FairnessDelayDecision::AfterReply
+            ClientWriteDispatchDecision::AfterReply
         }
     }
 
@@ -267,7 +267,7 @@ impl SessionFairnessTrackerState {
 
 #[cfg(test)]
 mod tests {
-    use super::FairnessDelayDecision::{AfterReply, At, Now};
+    use super::ClientWriteDispatchDecision::{AfterReply, At, Now};
     use super::*;
 
     const POLITE: i64 = 1;

@@ -27,7 +27,7 @@ pub struct RecipeHistoryLine {
     pub at: i64,
     /// The client that recorded it. A restarted client has a new name.
     pub client: String,
-    /// The subject, such as `lock` or `queue/17`.
+    /// The recipe or resource that the event is about, such as `lock` or `queue/17`.
     pub subject: String,
     /// The event.
     pub event: RecipeHistoryEvent,

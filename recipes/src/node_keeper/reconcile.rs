@@ -58,7 +58,7 @@ pub(crate) struct NodeReconciler {
     cleanup: Option<ZnodeCleanupGuard>,
     /// Keeps other reconcilers of this session from creating the same ephemeral znode while the outcome of this one's
     /// create is unknown (`in_doubt`).
-    create_permit: Option<UnconfirmedCreatePermit>,
+    create_permit: Option<ExclusiveCreateAtPathGuard>,
     /// The watch set by the last successful read.
     watch: Option<OneshotWatch>,
     /// Whether the server refused the last watch, because its limit on watches was reached.
@@ -362,7 +362,7 @@ impl NodeReconciler {
     /// previous value of `in_doubt`. `version` is the version that the new znode will have.
     async fn begin_create(&mut self, version: i32) -> bool {
         if self.is_ephemeral() && self.create_permit.is_none() {
-            self.create_permit = Some(UnconfirmedCreatePermit::acquire(&self.spec.client, &self.spec.path).await);
+            self.create_permit = Some(ExclusiveCreateAtPathGuard::acquire(&self.spec.client, &self.spec.path).await);
         }
         (self.czxid, self.is_synced, self.unread_version) = (None, false, Some(version));
         if !self.in_doubt {
@@ -455,7 +455,7 @@ impl Drop for NodeReconciler {
     }
 }
 
-/// The paths, including the chroot, for which a session holds an [`UnconfirmedCreatePermit`].
+/// The paths, including the chroot, for which a session holds an [`ExclusiveCreateAtPathGuard`].
 ///
 /// A task that needs the permit for one of these paths waits on the channel until the path is removed. Each session has
 /// one set, stored with `Client::extension`.
@@ -465,12 +465,12 @@ struct PendingCreatePaths(watch::Sender<BTreeSet<String>>);
 ///
 /// After a lost reply, a reconciler recognizes its ephemeral znode by the session and the czxid. That cannot
 /// distinguish two concurrent creates of the same session.
-struct UnconfirmedCreatePermit {
+struct ExclusiveCreateAtPathGuard {
     pending: watch::Sender<BTreeSet<String>>,
     path: String,
 }
 
-impl UnconfirmedCreatePermit {
+impl ExclusiveCreateAtPathGuard {
     async fn acquire(client: &Client, path: &str) -> Self {
         let pending = client.extension(|| PendingCreatePaths(watch::Sender::new(BTreeSet::new()))).0.clone();
         let (path, mut changes) = (client.complete_path(path), pending.subscribe());
@@ -478,11 +478,11 @@ impl UnconfirmedCreatePermit {
             // This cannot fail, because `pending` keeps the channel open.
             let _ = changes.changed().await;
         }
-        UnconfirmedCreatePermit { pending, path }
+        ExclusiveCreateAtPathGuard { pending, path }
     }
 }
 
-impl Drop for UnconfirmedCreatePermit {
+impl Drop for ExclusiveCreateAtPathGuard {
     fn drop(&mut self) {
         self.pending.send_if_modified(|paths| paths.remove(&self.path));
     }

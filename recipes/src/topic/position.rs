@@ -9,7 +9,7 @@ use crate::common::number::{self, SequenceNumber, is_from_counter, synthetic_num
 
 /// The messages that a subscriber has skipped and not yet reported.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct SkippedTopicMessages {
+pub(super) struct UnreportedSkippedMessageCount {
     /// The number of messages that are known to have been skipped.
     pub(super) counted: u32,
     /// Whether an unknown number of further messages may have been skipped.
@@ -27,7 +27,7 @@ pub(super) struct TopicReaderPosition {
     /// The highest synthetic number that the next message can have if none was skipped. After the server's counter has
     /// overflowed, each message gets a synthetic number, derived from the zxid of the message before it.
     successor: SequenceNumber,
-    pub(super) gap: SkippedTopicMessages,
+    pub(super) gap: UnreportedSkippedMessageCount,
 }
 
 impl TopicReaderPosition {
@@ -52,7 +52,8 @@ impl TopicReaderPosition {
         // After a counter overflow, messages are numbered from the directory's `mzxid`, which starts at its czxid,
         // `epoch`. The lowest such number must not be reported as a gap.
         let successor = successor.max(synthetic_number(Zxid(epoch), 0));
-        let mut position = TopicReaderPosition { epoch, next, successor, gap: SkippedTopicMessages::default() };
+        let mut position =
+            TopicReaderPosition { epoch, next, successor, gap: UnreportedSkippedMessageCount::default() };
         position.enter(directory, listed);
         position
     }

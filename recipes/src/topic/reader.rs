@@ -14,7 +14,7 @@ use menagerie_core::wire::{Stat, Zxid, path};
 use tokio::time::Instant;
 
 use super::message_name::{sequence_number, sorted_messages};
-use super::position::{SkippedTopicMessages, TopicReaderPosition, end_of};
+use super::position::{TopicReaderPosition, UnreportedSkippedMessageCount, end_of};
 use super::{TopicResumeToken, TopicStartPosition};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
@@ -302,7 +302,7 @@ impl<T: Send + 'static> TopicReader<T> {
         let token = self.position.advance(sequence, stat.czxid);
         // If decoding fails, the gap is kept for the next message that decodes.
         let payload = self.codec.decode(data).map_err(|source| Error::payload(path, source))?;
-        let SkippedTopicMessages { counted, is_open_ended } = std::mem::take(&mut self.position.gap);
+        let UnreportedSkippedMessageCount { counted, is_open_ended } = std::mem::take(&mut self.position.gap);
         let missed = counted.max(is_open_ended.into());
         Ok(TopicMessage { payload, token, published: created_at(stat), missed, is_missed_exact: !is_open_ended })
     }

@@ -142,7 +142,7 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         let mut found = self.read_entries(root, recipe, roles).await?;
         if recipe == RecipeKind::Semaphore {
             mark_waiting_leases(&mut found.entries, permits(data));
-            // An omitted lease may be held or waiting.
+            // Leases beyond `max_entries` were not read, so it is unknown whether they hold a permit or wait for one.
             found.more_roles.retain(|role| *role != RecipeZnodeRole::Holds);
         }
         Ok(found)

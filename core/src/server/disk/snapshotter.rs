@@ -21,8 +21,9 @@ use crate::wire::Zxid;
 
 /// Bytes that a snapshot stores for each znode besides its path and data: two lengths, the ACL key and the stat.
 const ZNODE_OVERHEAD_BYTES: u64 = 76;
-/// The initial and maximum value of [`retry_backoff`].
+/// The delay after the first failed snapshot.
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
+/// The longest delay between two attempts to write a snapshot.
 const MAX_BACKOFF: Duration = Duration::from_mins(1);
 
 /// Writes snapshots of the shared tree.

@@ -51,12 +51,12 @@ pub(crate) type BuildDiagnosticReportFn = Box<dyn Fn(&str) -> Option<JoinHandle<
 pub(super) struct PeerDiagnosticsExchangeState {
     source: OnceLock<BuildDiagnosticReportFn>,
     replies: Semaphore,
-    tables: Mutex<PeerDiagnosticsTables>,
+    tables: Mutex<ReportPeersAndPendingRequests>,
 }
 
 /// The members that can send a report, and the report requests that are in flight.
 #[derive(Default)]
-struct PeerDiagnosticsTables {
+struct ReportPeersAndPendingRequests {
     /// Whether each member runs Menagerie, according to its notifications on the latest election connection.
     observed: BTreeMap<ServerId, bool>,
     /// Whether each member runs Menagerie, as reported by other members. Used when `observed` has no entry, because

@@ -31,7 +31,7 @@ pub struct RecipeHistory {
 pub struct RecipeViolation {
     /// A description of the violation.
     pub message: String,
-    /// The subject of the lines that show the violation.
+    /// The recipe or resource whose invariant was violated, such as `lock` or `queue/17`.
     pub subject: String,
     /// The times at which the violation began and became evident, in nanoseconds.
     pub interval: (i64, i64),
