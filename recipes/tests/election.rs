@@ -1,6 +1,7 @@
 //! Tests for the guarantees of `Election`.
 
 use std::assert_matches;
+use std::mem::DropGuard;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
@@ -176,12 +177,6 @@ async fn role_channel_tracks_the_candidate() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_07_session_expiry_notifies_the_leader_and_cancels_its_work() -> TestResult {
-    struct LeaderWorkDropNotifier(mpsc::UnboundedSender<&'static str>);
-    impl Drop for LeaderWorkDropNotifier {
-        fn drop(&mut self) {
-            let _ = self.0.send("dropped");
-        }
-    }
     let (service, client) = start_with_client().await?;
     let path = service.path("leader");
     let (events_tx, mut events_rx) = mpsc::unbounded_channel();
@@ -189,7 +184,7 @@ async fn scenario_07_session_expiry_notifies_the_leader_and_cancels_its_work() -
         let events_tx = events_tx.clone();
         async move {
             let _ = events_tx.send("begun");
-            let _guard = LeaderWorkDropNotifier(events_tx);
+            let _guard = DropGuard::new(events_tx, |events| _ = events.send("dropped"));
             std::future::pending::<ControlFlow<()>>().await
         }
     })

@@ -2,6 +2,7 @@
 
 use std::assert_matches;
 use std::collections::BTreeMap;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,15 +44,6 @@ struct PartitionerTestMember {
     task: JoinHandle<Result<(), Error>>,
 }
 
-/// Removes an item from the held set when its work finishes or is cancelled.
-struct RemoveFromHeldSetOnDrop(Arc<Mutex<PartitionItemFencingTokens>>, String);
-
-impl Drop for RemoveFromHeldSetOnDrop {
-    fn drop(&mut self) {
-        self.0.lock().remove(&self.1);
-    }
-}
-
 impl PartitionerTestMember {
     fn start(mut shares: PartitionShareStream) -> Self {
         let (holding, history) = (Arc::<Mutex<PartitionItemFencingTokens>>::default(), Arc::<Mutex<Vec<_>>>::default());
@@ -64,7 +56,7 @@ impl PartitionerTestMember {
                 ever.lock().push((item.clone(), token));
                 let previous = now.lock().insert(item.clone(), token);
                 assert!(previous.is_none(), "{item} is held twice by one member");
-                let held_guard = RemoveFromHeldSetOnDrop(Arc::clone(&now), item);
+                let held_guard = DropGuard::new(Arc::clone(&now), move |held| _ = held.lock().remove(&item));
                 async move {
                     let _held_guard = held_guard;
                     share.recalled().await;

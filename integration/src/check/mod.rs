@@ -29,8 +29,6 @@ pub mod replay;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
-
 pub use history::{
     ClientHistory, ClientHistoryEntry, ClientHistoryEvent, ConsistencyCheckHistory, ModelRequest, ModelResponse,
     ModelStat,
@@ -38,21 +36,14 @@ pub use history::{
 pub use model_client::SansIoRecordingClient;
 
 /// An invariant that a history violates.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{invariant}: {detail}")]
 pub struct HistoryViolation {
     /// The short name of the invariant.
     pub invariant: &'static str,
     /// A description of the offending operations.
     pub detail: String,
 }
-
-impl fmt::Display for HistoryViolation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.invariant, self.detail)
-    }
-}
-
-impl std::error::Error for HistoryViolation {}
 
 /// Operation counts of a history that passed the check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,6 @@
 //! Invariant violations, and the invariants of atomic broadcast that every simulation checks.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::QuorumVerifier;
@@ -10,7 +9,8 @@ use super::disk::SimEncodedTxn;
 use super::network::SimMemberIndex;
 
 /// A violated invariant.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invariant \"{invariant}\" violated at {at_ms} ms: {detail}")]
 pub struct SimViolation {
     /// The virtual time, in milliseconds.
     pub at_ms: u64,
@@ -19,14 +19,6 @@ pub struct SimViolation {
     /// A description of the violation.
     pub detail: String,
 }
-
-impl fmt::Display for SimViolation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "invariant \"{}\" violated at {} ms: {}", self.invariant, self.at_ms, self.detail)
-    }
-}
-
-impl std::error::Error for SimViolation {}
 
 /// Returns a [`SimViolation`] as an error.
 pub fn violated<T>(at_ms: u64, invariant: &'static str, detail: String) -> Result<T, SimViolation> {

@@ -3,6 +3,7 @@
 //! The cache is loaded once and then updated by watches, so the cost of a take does not depend on the queue's length.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::DropGuard;
 use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
@@ -283,13 +284,24 @@ impl QueueBacklogItemCache {
                     let _timed_out = Box::pin(tokio::time::timeout_at(deadline, changed)).await;
                 }
                 Err(QueueStateToFetch::Lists(view)) => {
-                    let mut guard = QueueViewRefreshGuard { backlog: self, view: Some(view) };
-                    if let Some(view) = &mut guard.view {
-                        view.refresh(config, client, is_waiting).await?;
-                    }
+                    // Return the view even if the refresh is cancelled.
+                    let mut view = DropGuard::new(view, |view| self.finish_refresh(view));
+                    view.refresh(config, client, is_waiting).await?;
                 }
             }
         }
+    }
+
+    /// Stores `view` after a refresh, unless another take has stored its own view in the meantime.
+    fn finish_refresh(&self, view: Box<CachedQueueView>) {
+        let mut state = self.state();
+        if state.view.is_none() {
+            state.view = Some(view);
+        }
+        state.refresh_deadline = None;
+        drop(state);
+        // Wake the waiting takes: the view whose watches they rely on may have been dropped.
+        self.notifier.0.notify_waiters();
     }
 
     fn try_pick(
@@ -348,24 +360,6 @@ impl QueueBacklogItemCache {
 
     fn state(&self) -> MutexGuard<'_, QueueListingAndClaims> {
         self.state.lock()
-    }
-}
-
-/// A guard that returns a view to its backlog after a refresh, even if the refresh is cancelled.
-struct QueueViewRefreshGuard<'a> {
-    backlog: &'a QueueBacklogItemCache,
-    view: Option<Box<CachedQueueView>>,
-}
-
-impl Drop for QueueViewRefreshGuard<'_> {
-    fn drop(&mut self) {
-        let mut state = self.backlog.state();
-        // If another take installed its own view in the meantime, keep that one.
-        state.view = state.view.take().or_else(|| self.view.take());
-        state.refresh_deadline = None;
-        drop(state);
-        // Wake the waiting takes: the view whose watches they rely on may have been dropped.
-        self.backlog.notifier.0.notify_waiters();
     }
 }
 

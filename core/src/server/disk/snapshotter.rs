@@ -1,6 +1,7 @@
 //! Writes snapshots in the background, one at a time, and purges old snapshots and logs. Background snapshots are paced
 //! to leave most CPU and disk time to clients.
 
+use std::mem::DropGuard;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, PoisonError, mpsc};
@@ -136,8 +137,10 @@ impl Snapshotter {
             tracing::debug!("a snapshot is still being written; not starting another");
             return;
         }
-        let busy = SnapshotInProgressGuard(Arc::clone(self));
-        let spawned = std::thread::Builder::new().name("menagerie-snapshot".to_owned()).spawn(move || job(&busy.0));
+        // Clear the flag even if the thread panics or fails to spawn.
+        let snapshotter = DropGuard::new(Arc::clone(self), |it| it.busy.store(false, Ordering::Release));
+        let spawned =
+            std::thread::Builder::new().name("menagerie-snapshot".to_owned()).spawn(move || job(&snapshotter));
         match spawned {
             Ok(thread) => *self.writing.lock() = Some(thread),
             Err(error) => tracing::error!(%error, "cannot start the snapshot thread; skipping this snapshot"),
@@ -463,15 +466,6 @@ pub(super) fn log_outcome(outcome: Result<(), storage::Error>) {
         Err(error) => {
             tracing::error!(%error, "cannot write snapshot; keeping the existing snapshots and logs");
         }
-    }
-}
-
-/// Marks a snapshot as in progress. Dropping it clears the flag, even if the thread panics or fails to spawn.
-struct SnapshotInProgressGuard(Arc<Snapshotter>);
-
-impl Drop for SnapshotInProgressGuard {
-    fn drop(&mut self) {
-        self.0.busy.store(false, Ordering::Release);
     }
 }
 
