@@ -37,10 +37,10 @@ struct CallCombinerQueueState<Q, R> {
 }
 
 /// The chroot, the path, and the options that callers must agree on to share a worker.
-type CallCombinerKey = (String, String, String);
+type SharedCallWorkerKey = (String, String, String);
 
 /// A session's running workers, stored with `Client::extension`.
-struct CallCombinerRegistry<Q, R>(Mutex<BTreeMap<CallCombinerKey, CallCombinerTaskHandle<Q, R>>>);
+struct CallCombinerRegistry<Q, R>(Mutex<BTreeMap<SharedCallWorkerKey, CallCombinerTaskHandle<Q, R>>>);
 
 struct CallCombinerTaskHandle<Q, R> {
     queue: Arc<CallCombinerQueue<Q, R>>,
@@ -53,7 +53,7 @@ struct CallCombinerTaskHandle<Q, R> {
 /// Removes a call from its queue on drop, and keeps the worker running until then.
 pub(crate) struct CombinerCallGuard<Q, R> {
     registry: Arc<CallCombinerRegistry<Q, R>>,
-    key: CallCombinerKey,
+    key: SharedCallWorkerKey,
     queue: Arc<CallCombinerQueue<Q, R>>,
     id: CombinerCallerId,
 }

@@ -74,7 +74,7 @@ pub(in crate::zab) enum FailedLeaderStartupProgress {
 /// Lowers or raises this member's rank as a candidate for leader in a fallback election. Normally, the candidate whose
 /// attempt to become leader failed longest ago ranks highest.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum FallbackElectionPriority {
+enum ElectionRetryRankAdjustment {
     #[default]
     Normal,
     /// This member's vote for itself ranks below every ordinary vote, so that another candidate can win. This lasts
@@ -104,7 +104,7 @@ pub(super) struct FailedElectionTracker {
     turn_since_ms: Option<u64>,
     /// The last round in which this member was the best candidate and did not become leader.
     failed_round: i64,
-    priority: FallbackElectionPriority,
+    priority: ElectionRetryRankAdjustment,
     /// How often this member has retried as the winner of a fallback election, after its learners' sync was
     /// interrupted. Reset when it gives up and lets another candidate try.
     sync_retries: u32,
@@ -121,7 +121,7 @@ impl FailedElectionTracker {
     }
 
     pub(super) fn reset(&mut self) {
-        (self.failed_turns, self.failed_round, self.priority) = (0, 0, FallbackElectionPriority::Normal);
+        (self.failed_turns, self.failed_round, self.priority) = (0, 0, ElectionRetryRankAdjustment::Normal);
         (self.stall, self.turn_since_ms, self.sync_retries) = (None, None, 0);
     }
 
@@ -209,8 +209,8 @@ impl FailedElectionTracker {
     }
 
     fn stop_yielding_after(&mut self, vote: &ElectionVote) {
-        if self.priority == FallbackElectionPriority::Yielding && !vote.is_claim() {
-            self.priority = FallbackElectionPriority::Normal;
+        if self.priority == ElectionRetryRankAdjustment::Yielding && !vote.is_claim() {
+            self.priority = ElectionRetryRankAdjustment::Normal;
         }
     }
 
@@ -218,12 +218,12 @@ impl FailedElectionTracker {
     pub(super) fn on_own_failure(&mut self, vote: &ElectionVote) {
         (self.failed_round, self.sync_retries) = (vote.round, 0);
         self.priority =
-            if vote.is_claim() { FallbackElectionPriority::Yielding } else { FallbackElectionPriority::Normal };
+            if vote.is_claim() { ElectionRetryRankAdjustment::Yielding } else { ElectionRetryRankAdjustment::Normal };
     }
 
     /// Makes this member lose the next round to any candidate that has not lowered its own rank too.
     pub(super) fn yield_turn(&mut self) {
-        self.priority = FallbackElectionPriority::Yielding;
+        self.priority = ElectionRetryRankAdjustment::Yielding;
     }
 
     /// Decides whether this member, which won with `vote` but was not established, has made enough `progress` for
@@ -240,7 +240,7 @@ impl FailedElectionTracker {
             }
             FailedLeaderStartupProgress::EpochAccepted => return false,
         }
-        (self.priority, self.turn_since_ms) = (FallbackElectionPriority::Resuming, None);
+        (self.priority, self.turn_since_ms) = (ElectionRetryRankAdjustment::Resuming, None);
         true
     }
 
@@ -249,16 +249,16 @@ impl FailedElectionTracker {
     pub(super) fn rank(&self, now_ms: u64) -> i64 {
         let failed_round = self.failed_round.clamp(0, TOP_RANK - 1);
         let steps = match (self.priority, self.ongoing_stall(now_ms)) {
-            (FallbackElectionPriority::Resuming, _) => TOP_RANK + 1,
+            (ElectionRetryRankAdjustment::Resuming, _) => TOP_RANK + 1,
             // Rank below every ordinary vote. If all members yield, the one whose claim failed longest ago wins.
-            (FallbackElectionPriority::Yielding, _) => -1 - failed_round,
-            (FallbackElectionPriority::Normal, Some(stall)) if now_ms >= stall.claims_from_ms => {
+            (ElectionRetryRankAdjustment::Yielding, _) => -1 - failed_round,
+            (ElectionRetryRankAdjustment::Normal, Some(stall)) if now_ms >= stall.claims_from_ms => {
                 TOP_RANK - failed_round
             }
             // This member sees no quorum, so it cannot win. Rank it below even the members that have lowered their rank
             // after a failure, or they would waste a round voting for it.
-            (FallbackElectionPriority::Normal, None) if self.was_fallback_round => -1 - TOP_RANK,
-            (FallbackElectionPriority::Normal, _) => 0,
+            (ElectionRetryRankAdjustment::Normal, None) if self.was_fallback_round => -1 - TOP_RANK,
+            (ElectionRetryRankAdjustment::Normal, _) => 0,
         };
         steps * RANK_STEP
     }

@@ -27,7 +27,7 @@ pub(super) struct VoterAvailabilityTracker {
 pub struct UnavailableVoters {
     /// The voters that may have lost data.
     pub without_history: Vec<ServerId>,
-    /// The voters that have sent no notification, except those in `without_history`.
+    /// The voters that have sent no notification, and are not listed in `without_history`.
     pub silent: Vec<ServerId>,
     /// Whether the voters that are not known to have lost data could form a quorum.
     pub is_quorum_possible: bool,

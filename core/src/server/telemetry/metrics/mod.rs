@@ -98,7 +98,7 @@ pub(crate) struct ServerMetrics {
     pub(crate) unrecoverable_errors: CounterMetric,
     pub(crate) activity: RequestActivityMetrics,
     pub(crate) ensemble: EnsembleMetrics,
-    pub(crate) backups: BackupFailureMetrics,
+    pub(crate) backups: SnapshotAndRestoreFailureMetrics,
     pub(crate) scrub: ScrubMetrics,
     /// Duration of each event-loop iteration, and the work done in it, in the units of `Replica::work_done`.
     pub(crate) iteration_time: SummaryMetric,
@@ -231,7 +231,7 @@ impl ServerMetrics {
 
 /// Counts of HTTP snapshot and restore requests that failed or were rate limited.
 #[derive(Debug, Default)]
-pub(crate) struct BackupFailureMetrics {
+pub(crate) struct SnapshotAndRestoreFailureMetrics {
     pub(crate) snapshots_failed: CounterMetric,
     pub(crate) snapshots_limited: CounterMetric,
     pub(crate) restores_failed: CounterMetric,
