@@ -104,8 +104,8 @@ pub(super) struct Learner {
     is_reading: bool,
     /// Whether this learner needs a SNAP sync because it cannot apply the leader's TRUNC or DIFF.
     wants_snapshot: bool,
-    /// The leader's epoch when it sent a TRUNC that kept all commits of this learner, but could not be applied.
-    unapplied_trunc_epoch: Option<u32>,
+    /// The epoch in which a TRUNC showed that the leader's log has this learner's last commit.
+    leader_had_commits_in: Option<u32>,
     /// The configuration stored in the snapshot being received.
     snapshot_members: Option<EnsembleConfig>,
     /// The leader designated by the last committed reconfiguration.
@@ -179,7 +179,7 @@ impl Learner {
             timeout_at_ms: now_ms + core.config.init_ms(),
             is_reading: true,
             wants_snapshot: false,
-            unapplied_trunc_epoch: None,
+            leader_had_commits_in: None,
             snapshot_members: None,
             designated: None,
             leader_runs_menagerie: false,
@@ -362,7 +362,7 @@ impl Learner {
         self.stage = LearnerStage::Connecting { retry_at_ms: Some(now_ms + MIN_RECONNECT_DELAY_MS) };
         self.to_ack.clear();
         if let RoleExitReason::TruncBelowOldestSnapshot { to, .. } | RoleExitReason::TruncToEpochStart { to } = reason {
-            (self.matched, self.unapplied_trunc_epoch) = (to, Some(self.epoch));
+            self.matched = to;
         }
         (self.connect_attempts, self.is_reading, self.wants_snapshot) = (1, true, true);
         Ok(())

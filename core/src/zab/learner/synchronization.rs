@@ -55,7 +55,7 @@ impl Learner {
     /// leader is established, so a later attempt gets a newer snapshot.
     fn accepts_older_snapshot(&self, core: &ZabPeerCore) -> bool {
         !core.epochs.has_history()
-            || (self.unapplied_trunc_epoch == Some(self.epoch) && core.log.committed().epoch() < self.epoch)
+            || (self.leader_had_commits_in == Some(self.epoch) && core.log.committed().epoch() < self.epoch)
     }
 
     /// Fails if a sync that immediately discards everything after `start` would drop a committed transaction.
@@ -82,6 +82,11 @@ impl Learner {
     }
 
     fn on_trunc(&mut self, core: &mut ZabPeerCore, to: Zxid) -> Result<(), RoleExitReason> {
+        // A higher zxid alone proves nothing: a forked history can reach a later epoch without this member's commits.
+        let committed = core.log.committed();
+        if to >= committed && (core.log.contains(to) || to.epoch() == committed.epoch()) {
+            self.leader_had_commits_in = Some(self.epoch);
+        }
         if core.log.contains(to) || to < core.log.base() {
             if to < core.log.base() {
                 self.ensure_starts_after_committed(core, to)?;
