@@ -114,6 +114,7 @@ scenarios! {
     snapshot_behind_the_shared_log_suspends_voting
     snapshot_with_pending_config_requires_the_active_config
     stale_vote_does_not_excuse_an_older_snapshot
+    static_learner_gets_a_snapshot_with_a_pending_config
     static_learner_keeps_its_configured_members
     static_learner_refuses_a_change_of_voters
     static_observer_accepts_a_change_of_voters
@@ -129,6 +130,7 @@ scenarios! {
     trunc_below_the_window_keeps_acked_proposals
     trunc_keeps_entries_that_the_leader_resends
     trunc_of_an_earlier_epoch_does_not_excuse_an_older_snapshot
+    trunc_to_an_unknown_zxid_does_not_excuse_an_older_snapshot
     trunc_to_epoch_start_before_the_window_requests_a_snapshot
     trunc_to_epoch_start_keeps_that_epochs_entries
     truncated_reconfig_no_longer_counts

@@ -57,7 +57,9 @@ impl Leader {
         if plan == LearnerSyncPlan::Snap && self.may_read_history(core, id, last) {
             return self.read_history(core, link, last);
         }
-        if plan == LearnerSyncPlan::Snap && !established && core.members.would_skip_active_config(members_version) {
+        // A learner without `reconfigEnabled` keeps its own configuration, so it would never learn the active one.
+        let would_skip_config = core.members.would_skip_active_config(members_version) && !self.ignores_reconfig(link);
+        if plan == LearnerSyncPlan::Snap && !established && would_skip_config {
             return self.disconnect_learner(
                 core,
                 link,

@@ -185,6 +185,7 @@ fn learner_info(tokens: &mut ZabScriptLineTokens<'_>) -> (LearnerInfo, Zxid) {
     let (server_id, zxid) = (tokens.id(), tokens.epoch());
     let config_version = tokens.try_next().map_or(0, |version| self::zxid(version).0);
     let flags = match tokens.try_next() {
+        Some("static") => version_flags::IGNORES_RECONFIG,
         Some("static-donor") => version_flags::IGNORES_RECONFIG | version_flags::OFFERS_HISTORY,
         Some("disputes") => version_flags::DISPUTES_LEADER,
         _ => 0,
