@@ -109,8 +109,9 @@ where
 {
     /// Runs the election until `shutdown` resolves, and then shuts down gracefully.
     ///
-    /// A waiting candidate leaves the queue, and waits for the server's reply if it is connected. A leader is notified
-    /// through [`LeadershipContext::shutdown_requested`], keeps the leadership until its work finishes, and resigns.
+    /// A waiting candidate leaves the queue. If it has finished joining and is connected, it waits for the server's
+    /// reply, but gives up if no server responds for a session timeout. A leader is notified through
+    /// [`LeadershipContext::shutdown_requested`], keeps the leadership until its work finishes, and then resigns.
     /// There is no time limit for the work. Returns `Some` if the work returned `ControlFlow::Break`, and `None`
     /// otherwise.
     ///

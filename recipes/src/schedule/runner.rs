@@ -79,6 +79,9 @@ impl Schedule {
     /// records them, and hands over to the next runner. A tick whose start is being written at that moment still runs,
     /// but the restart of an interrupted run is left to the next runner.
     ///
+    /// A waiting runner leaves the queue. If it has finished joining and is connected, it waits for the server's reply,
+    /// but gives up if no server responds for a session timeout.
+    ///
     /// # Errors
     /// The same as for [`Schedule::run`]. Also fails if the server rejects the deletion of the runner's znode.
     /// If a quota refuses a write during the shutdown, this waits for the active runs, and then fails without recording
