@@ -13,8 +13,9 @@ use tokio::task::AbortHandle;
 
 use crate::queue::{PanickingCodec, put, queue, start_with_queue};
 use crate::support::{
-    ProxyFault, TestResult, create_znode, eventually, expire_and_wait, skip_past_session_timeout, skip_time, soon,
-    spawn, start_with_client, start_with_proxy, wait_for_children, wait_for_disconnect, wait_for_requests, world_acl,
+    ProxyFault, TestResult, children, create_znode, eventually, expire_and_wait, skip_past_session_timeout, skip_time,
+    soon, spawn, start_with_client, start_with_proxy, wait_for_children, wait_for_disconnect, wait_for_requests,
+    world_acl,
 };
 
 const BACKOFF: Duration = Duration::from_millis(2);
@@ -123,6 +124,33 @@ async fn draining_finishes_running_items_and_counts_no_other_delivery() -> TestR
             delivery.ack().await?;
         }
     }
+    Ok(())
+}
+
+/// Regression test: `run_until` returned before the prefetched items were unlocked. If the process then exited, they
+/// stayed locked until its session expired.
+#[tokio::test]
+async fn shutdown_waits_until_prefetched_items_are_released() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (locks, observer) = (service.path("locks"), service.client().await?);
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Curator).locks(&locks).prefetch(2);
+    put(&queue, &["a", "b", "c"]).await?;
+    let ((stop, stopped), gate) = (oneshot::channel::<()>(), Arc::new(Semaphore::new(0)));
+    let ((started, mut starts), handler_gate) = (mpsc::unbounded_channel(), Arc::clone(&gate));
+    let consumer = queue.consume(1, async move |job: String, _| {
+        started.send(job)?;
+        Ok(handler_gate.acquire().await.map(drop)?)
+    });
+    let running = spawn(consumer.grace_period(Duration::from_hours(1)).run_until(stopped));
+    soon("a handler starts", starts.recv()).await?;
+    wait_for_children(&service, &locks, 3).await?;
+    // The acknowledgement is a multi, so this delays only the release of the prefetched items.
+    proxy.inject(ProxyFault::BeforeRequest(OpCode::Delete));
+    drop(stop);
+    gate.add_permits(1);
+    soon("the consumer stops", running).await???;
+    observer.sync(&locks).await?;
+    assert_eq!(children(&observer, &locks).await?, [""; 0]);
     Ok(())
 }
 

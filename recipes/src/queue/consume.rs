@@ -254,10 +254,11 @@ impl<T: Send + Sync + 'static> SharedQueueConsumerState<T> {
             let span = debug_span!("queue.consume", item = delivery.item(), attempt = delivery.attempt());
             tasks.spawn(Arc::clone(&self).process(delivery, slot).map(ignore_loss).instrument(span));
         }
-        drop(prefetcher);
+        let released = prefetcher.release();
         while let Some(settled) = tasks.join_next().await {
             settled.unwrap_or(Ok(())).or_else(|error| self.drain(error))?;
         }
+        released.await;
         Ok(())
     }
 

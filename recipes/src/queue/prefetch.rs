@@ -57,6 +57,17 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
         self.preferred = Some(name.to_owned());
     }
 
+    /// Starts to release the prefetched items. The returned future resolves when the deletes of their locks have ended.
+    pub(super) fn release(mut self) -> impl Future<Output = ()> + use<T> {
+        let (client, locks) = (self.claims.front().map(|claim| claim.client.clone()), self.consumer.config.locks());
+        self.claims.clear();
+        async move {
+            if let Some(client) = client.and_then(|client| client.upgrade()) {
+                cleanup::until_descendants_deleted(&client, &locks).await;
+            }
+        }
+    }
+
     async fn next_in(&mut self, client: Client, stop: &ShutdownSignal) -> Result<Option<QueueDelivery<T>>, Error> {
         let consumer = self.consumer.clone();
         let _wait_label = wait_label(&client, "queue", &consumer.config.root);
