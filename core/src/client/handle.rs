@@ -250,6 +250,8 @@ impl Client {
     /// - The server applies a long backlog of writes ahead of a `reconfig`, and reports no sessions meanwhile.
     /// - The session was resumed with a longer timeout than it was created with. A new leader or a restarted server
     ///   uses the first timeout until the client has reconnected.
+    /// - The client was paused for about a session timeout. A follower can then answer its next ping just before the
+    ///   leader expires the session.
     /// - An operator ends the session.
     ///
     /// On Linux and Android, the returned instant moves earlier by the time the machine has slept, because the
