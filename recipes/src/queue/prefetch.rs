@@ -59,7 +59,8 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
 
     /// Starts to release the prefetched items. The returned future resolves when the deletes of their locks have ended.
     pub(super) fn release(mut self) -> impl Future<Output = ()> + use<T> {
-        let (client, locks) = (self.claims.front().map(|claim| claim.client.clone()), self.consumer.config.locks());
+        // Earlier claims may belong to an expired session.
+        let (client, locks) = (self.claims.back().map(|claim| claim.client.clone()), self.consumer.config.locks());
         self.claims.clear();
         async move {
             if let Some(client) = client.and_then(|client| client.upgrade()) {
