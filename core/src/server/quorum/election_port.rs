@@ -284,7 +284,7 @@ impl ElectionPeerTable {
     }
 
     /// Handles a greeting. Keeps the connection if the peer's id is larger, or if connecting back has not worked.
-    /// Otherwise closes it and connects back.
+    /// Otherwise closes it, and connects back unless a connection was opened recently.
     fn on_greeting(&mut self, greeting: ElectionGreeting, input: BytesMut, stream: PeerStream) {
         let ElectionGreeting { mut server_id, addresses, .. } = greeting;
         let own = self.shared.settings.server_id;
@@ -314,6 +314,11 @@ impl ElectionPeerTable {
         let state = self.peers.entry(server_id).or_default();
         state.refusals = 0;
         state.advertised = addresses.into_iter().filter(|address| !is_wildcard_host(&address.host)).collect();
+        // A peer with slow DNS repeats its greeting before it has accepted the connection that this server has just
+        // opened. Replacing that connection would start the same race again. If it is dead, keepalive closes it.
+        if server_id < own && state.connection.is_some() && state.opened.elapsed() < self.shared.settings.init_timeout {
+            return;
+        }
         let requested = *state.dial_back_requested.get_or_insert_with(Instant::now);
         if server_id > own || requested.elapsed() >= DIAL_BACK_TIMEOUT / 2 {
             self.open(server_id, stream, input);

@@ -127,6 +127,24 @@ async fn expanded_ipv6_wildcard_in_a_greeting_is_not_dialled() {
     assert!(tokio::time::timeout(Duration::from_millis(300), own_host.accept()).await.is_err());
 }
 
+/// Regression test: with slow DNS, a peer repeated its greeting before it had accepted the connection that it had asked
+/// for. Each greeting closed that connection, so the two members never kept one.
+#[tokio::test]
+async fn late_greeting_does_not_close_the_connection_that_it_asked_for() {
+    let network = network();
+    let listener = tokio::net::TcpListener::bind(format!("{network}.1:{ELECTION_PORT}")).await.unwrap();
+    let mut member = start(2, &ensemble(&network, 2)).await;
+    let _first = greet(&network, 2, 1).await;
+    let (mut dialled, _) = listener.accept().await.unwrap();
+    member.until_input(ZabInput::ElectionLinkUp { peer: 1 }).await;
+    until_closed(&mut greet(&network, 2, 1).await).await;
+    member.quorum.notify(1, &vote(2, 5));
+    let (expected, mut received) = (crate::wire::frame::encode(&vote(2, 5)), Vec::new());
+    while !received.ends_with(&expected) {
+        received.push(dialled.read_u8().await.unwrap());
+    }
+}
+
 /// Regression test: a voter that could not connect back to an observer kept the observer's connection. Each then waited
 /// for the other's notification, so the observer never found the leader.
 #[tokio::test]
