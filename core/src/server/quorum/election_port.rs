@@ -185,6 +185,11 @@ struct ElectionPeerConnectionState {
     connection: Option<(u64, DropGuard)>,
     /// When the latest connection was opened.
     opened: Instant,
+    /// How old the connection must be for a greeting from a peer with a smaller id to replace it.
+    ///
+    /// A peer with slow DNS repeats its greeting before it has accepted the connection that it asked for, so each
+    /// replacement doubles this time. It starts at zero, because the connection may lead to a server that is gone.
+    min_connection_age: Duration,
     /// Whether a connection attempt is in progress.
     dialling: bool,
     /// The timer of a scheduled connection attempt. Dropping it cancels the attempt.
@@ -209,6 +214,7 @@ impl Default for ElectionPeerConnectionState {
             latest_notification: watch::Sender::new(Bytes::new()),
             connection: None,
             opened: Instant::now(),
+            min_connection_age: Duration::ZERO,
             dialling: false,
             retry: None,
             backoff: BACKOFF_RANGE.0,
@@ -284,7 +290,7 @@ impl ElectionPeerTable {
     }
 
     /// Handles a greeting. Keeps the connection if the peer's id is larger, or if connecting back has not worked.
-    /// Otherwise closes it, and connects back unless a connection was opened recently.
+    /// Otherwise closes it, and connects back unless the current connection is too new to be replaced.
     fn on_greeting(&mut self, greeting: ElectionGreeting, input: BytesMut, stream: PeerStream) {
         let ElectionGreeting { mut server_id, addresses, .. } = greeting;
         let own = self.shared.settings.server_id;
@@ -314,10 +320,12 @@ impl ElectionPeerTable {
         let state = self.peers.entry(server_id).or_default();
         state.refusals = 0;
         state.advertised = addresses.into_iter().filter(|address| !is_wildcard_host(&address.host)).collect();
-        // A peer with slow DNS repeats its greeting before it has accepted the connection that this server has just
-        // opened. Replacing that connection would start the same race again. If it is dead, keepalive closes it.
-        if server_id < own && state.connection.is_some() && state.opened.elapsed() < self.shared.settings.init_timeout {
-            return;
+        if server_id < own && state.connection.is_some() {
+            if state.opened.elapsed() < state.min_connection_age {
+                return;
+            }
+            let doubled = state.min_connection_age.saturating_mul(2).max(DIAL_BACK_TIMEOUT);
+            state.min_connection_age = doubled.min(self.shared.settings.init_timeout);
         }
         let requested = *state.dial_back_requested.get_or_insert_with(Instant::now);
         if server_id > own || requested.elapsed() >= DIAL_BACK_TIMEOUT / 2 {
@@ -336,6 +344,9 @@ impl ElectionPeerTable {
         let state = self.peers.entry(peer).or_default();
         state.retry = None;
         state.dial_back_requested = None;
+        if state.opened.elapsed() >= self.shared.settings.init_timeout {
+            state.min_connection_age = Duration::ZERO;
+        }
         state.opened = Instant::now();
         state.connection = Some((connection, closed.clone().drop_guard()));
         let latest_notification = state.latest_notification.subscribe();
