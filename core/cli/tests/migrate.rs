@@ -411,7 +411,7 @@ fn disabled_digests_are_a_blocker() {
 fn member_without_digests_has_not_diverged() {
     let edit: StubResponseEditFn =
         |id, text| if text.is_empty() { format!("100000000: {}\n", if id == 1 { 7 } else { 0 }) } else { text };
-    StubEnsemble::start("", edit).assert_reports(&["--apply", "--without-digests", "--timeout", "20"], 0, "healthy");
+    StubEnsemble::start("", edit).assert_reports(&["--apply", "--without-digests"], 0, "healthy");
 }
 
 /// Regression test: a member that did not serve at its `--connect` address was reported as lacking an address.

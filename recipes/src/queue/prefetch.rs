@@ -59,7 +59,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
 
     /// Starts to release the prefetched items. The returned future resolves when the deletes of their locks have ended.
     pub(super) fn release(mut self) -> impl Future<Output = ()> + use<T> {
-        // Earlier claims may belong to an expired session.
+        // Use the newest claim's client, because earlier claims may belong to an expired session.
         let (client, locks) = (self.claims.back().map(|claim| claim.client.clone()), self.consumer.config.locks());
         self.claims.clear();
         async move {

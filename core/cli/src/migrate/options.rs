@@ -36,8 +36,8 @@ pub struct MigrateOptions {
     #[arg(long, requires = "apply")]
     pub any_order: bool,
 
-    /// Proceed even if trees cannot be compared, because members do not answer `hash` or have no digest for a common
-    /// zxid
+    /// Proceed even if trees cannot be compared, because members do not answer `hash`, have digests disabled, or have
+    /// no digest for a common zxid
     #[arg(long)]
     pub without_digests: bool,
 
@@ -85,7 +85,8 @@ waits until the new server has caught up, and compares the tree digests. At the 
 stops and prints the rollback commands.
 
 To enable all checks, set this on every member: 4lw.commands.whitelist=srvr,mntr,conf,hash
-Without `hash`, trees cannot be compared. That is a blocker, unless you pass --without-digests.
+Without `hash`, or with digest.enabled=false, trees cannot be compared. That is a blocker, unless
+you pass --without-digests.
 
 Exit codes: 0 no blockers, or done; 1 blocked, or a step failed; 2 bad arguments; 3 no member is
 reachable (1 with --apply). --apply exits with 130 after Ctrl-C and 143 after SIGTERM, and prints

@@ -189,6 +189,7 @@ struct ElectionPeerConnectionState {
     ///
     /// A peer with slow DNS repeats its greeting before it has accepted the connection that it asked for, so each
     /// replacement doubles this time. It starts at zero, because the connection may lead to a server that is gone.
+    /// It returns to zero if no connection has been opened for `initLimit`.
     min_connection_age: Duration,
     /// Whether a connection attempt is in progress.
     dialling: bool,
