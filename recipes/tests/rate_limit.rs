@@ -237,3 +237,16 @@ async fn conflicting_clock_sample_is_not_repeated() -> TestResult {
     assert_eq!(proxy.request_count(OpCode::SetData) - before, CLIENTS);
     Ok(())
 }
+
+/// Regression test: clones on different clients replaced each other's clock sample, so every call sampled again.
+#[tokio::test]
+async fn clones_on_different_clients_keep_their_clock_samples() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let first = RateLimit::at(service.path("limit"), 1, HOUR).on(&client);
+    let second = first.clone().on(&proxy.client().await?);
+    assert!(first.try_acquire().await? && !second.try_acquire().await?);
+    let before = proxy.request_count(OpCode::SetData);
+    assert!(!first.try_acquire().await? && !second.try_acquire().await?);
+    assert_eq!(proxy.request_count(OpCode::SetData), before);
+    Ok(())
+}
