@@ -22,8 +22,8 @@ use crate::wire::{ErrorCode, OpCode, Stat};
 const KEEPER_FEATURE_FLAGS: &[u8] = &[0b1111_1000, 0, 0, 0, 0, 0, 0, 0];
 /// A page ends once its names have this size, in bytes.
 const MAX_PAGE_BYTES: usize = 64 << 10;
-/// The share of a `multiRead`'s size limit that each listed child uses, in bytes, even if a filter omits it.
-const VISITED_CHILD_BYTES: usize = 4;
+/// The size of the length prefix of each name in a listing, in bytes.
+const NAME_LENGTH_BYTES: usize = 4;
 
 /// Answers a `getData` of a path that has no znode, if the path is an *announcement*: a virtual znode that shows
 /// support for the extensions. Announcements are not stored in the tree, so they affect neither the digest nor
@@ -95,7 +95,8 @@ impl<'a> ZnodeReadRequestBody<'a> {
 /// both forms, so Keeper's form is used for connections that have read Keeper's feature flags.
 ///
 /// # Errors
-/// `MARSHALLINGERROR` if the request is malformed or the reply would exceed `max_bytes`.
+/// `MARSHALLINGERROR` if the request is malformed, or if the reply or the unfiltered listings exceed `max_bytes`.
+/// Children that a filter omits still count, because they are read.
 pub(super) fn keeper_multi_read<'t>(
     readable: impl Fn(&str, &mut SingleReadCostMeter) -> Result<NodeRef<'t>, ErrorCode>,
     max_bytes: usize,
@@ -105,7 +106,7 @@ pub(super) fn keeper_multi_read<'t>(
 ) -> Result<(), ErrorCode> {
     const LISTS: [OpCode; 3] = [OpCode::GetChildren, OpCode::GetChildren2, OpCode::FilteredList];
     let is_read = |op: &OpCode| matches!(op, OpCode::Exists | OpCode::GetData) || LISTS.contains(op);
-    let (mut reader, start, mut visited) = (JuteReader::new(body), out.len(), 0);
+    let (mut reader, start, mut listed_bytes) = (JuteReader::new(body), out.len(), 0);
     loop {
         let header = MultiHeader::decode(&mut reader).map_err(|_| ErrorCode::MarshallingError)?;
         if header.done {
@@ -124,14 +125,14 @@ pub(super) fn keeper_multi_read<'t>(
                 out.put_buffer(node.data());
             } else if LISTS.contains(&op) {
                 meter.charge_children(&node)?;
-                visited += node.child_count();
+                listed_bytes += node.child_count() * NAME_LENGTH_BYTES + node.child_name_bytes();
                 read.put_children(&node, out);
             }
             if op != OpCode::GetChildren {
                 node.stat().encode(out);
             }
         }
-        if (out.len() - start).max(visited * VISITED_CHILD_BYTES) > max_bytes {
+        if (out.len() - start).max(listed_bytes) > max_bytes {
             return Err(ErrorCode::MarshallingError);
         }
     }
@@ -172,7 +173,7 @@ pub(super) fn children_page(
         left -= 1;
         let name = node.children_from(left).next().unwrap_or_default();
         if Some(name) != hidden_child(&request.path) {
-            bytes += 4 + name.len();
+            bytes += NAME_LENGTH_BYTES + name.len();
             names.push(name);
         }
     }

@@ -4,9 +4,13 @@ use std::assert_matches;
 
 use super::ensemble::{EnsembleWithSession, ReplicaTestEnsemble, session_on_follower};
 use super::*;
+use crate::replica::extension_reads::keeper_multi_read;
 use crate::replica::pipeline::tests::TestPipelineHost;
 use crate::replica::pipeline::{LazyTreeReadGuard, RequestPipeline};
-use crate::wire::proto::{ChildrenPageRequest, GetDataResponse, RequestHeader, SetWatches2, xid};
+use crate::replica::read_cost::SingleReadCostMeter;
+use crate::wire::proto::{
+    ChildrenPageRequest, GetDataResponse, MultiHeader, MultiResponse, RequestHeader, SetWatches2, xid,
+};
 
 fn set(data: &str) -> SetDataRequest {
     SetDataRequest { path: "/a".into(), data: Some(Bytes::copy_from_slice(data.as_bytes())), version: -1 }
@@ -190,6 +194,22 @@ fn every_read_whose_cost_grows_with_the_data_is_abandoned_at_its_limit() {
         assert_matches!(outcome, read::CostLimitedReadOutcome::TooExpensive { .. }, "{op:?}: {outcome:?}");
         assert!(out.is_empty() && member.shared.watches().is_empty(), "{op:?} had an effect");
     }
+}
+
+/// Regression test: the names that a filter omitted did not count towards the size limit, although they were read.
+#[test]
+fn filtered_children_count_towards_the_limit_of_a_multi_read() {
+    let (mut member, session) = TestReplica::connected();
+    member.create_all(session, ["/a".to_owned(), format!("/a/{}", "n".repeat(400))], 0);
+    let header = MultiHeader { op: OpCode::FilteredList.code(), done: false, err: -1 }.to_bytes();
+    let list_ephemerals = [&header[..], &get(false).to_bytes(), &[2]].concat();
+    let tree = member.shared.tree();
+    let serve = |lists: usize| {
+        let body = [list_ephemerals.repeat(lists), MultiResponse::default().to_bytes().into()].concat().into();
+        let (mut meter, mut out) = (SingleReadCostMeter::new(usize::MAX), BytesMut::new());
+        keeper_multi_read(|path, _| tree.node(path).ok_or(ErrorCode::NoNode), 1_000, &body, &mut meter, &mut out)
+    };
+    assert_eq!((serve(2), serve(3)), (Ok(()), Err(ErrorCode::MarshallingError)));
 }
 
 /// Creates `/a` with a long ACL whose last entry grants everything to everyone. Returns the ACL's size in bytes.
