@@ -99,6 +99,28 @@ async fn stale_handle_does_not_collect_a_new_task_after_a_reconnect() -> TestRes
     Ok(())
 }
 
+/// Regression test: a key was reused while its handle was disconnected. The handle took the restored watch's event for
+/// an outcome, and reported the task as missing.
+#[tokio::test]
+async fn waiting_handle_follows_a_reused_key_after_a_reconnect() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (client, proxy) = cluster.service.client_with_proxy().await?;
+    let old = cluster.tasks_on(&client).submit_raw("echo", "old").key("k").await?;
+    let directory = format!("tasks/{}", old.name());
+    let result = spawn(async move { old.result().await });
+    wait_for_requests(&proxy, OpCode::GetChildren2, 1).await?;
+    // Replies arrive in order, so the watch is set once this one has arrived.
+    client.sync("/").await?;
+    proxy.partition().await;
+    delete_all(&cluster, &directory).await?;
+    let new = cluster.tasks().await?.submit_raw("echo", "new").key("k").await?;
+    proxy.heal();
+    wait_for_requests(&proxy, OpCode::GetChildren2, 2).await?;
+    finish(&cluster, &new).await?;
+    assert_eq!(soon("the result arrives", result).await???, "new");
+    Ok(())
+}
+
 /// Regression test: an old handle reported the status of an unrelated task.
 #[tokio::test]
 async fn stale_handle_does_not_report_the_status_of_a_new_task() -> TestResult {

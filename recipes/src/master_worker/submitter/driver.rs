@@ -156,8 +156,23 @@ impl TaskBatcherHandle {
         }
     }
 
-    /// Reads the status of a finished task.
-    pub(super) async fn read_status(&self, task: &TaskRef) -> Result<TaskOutcomeRecord, Error> {
+    /// Reads the task's outcome after [`Self::wait`] has returned `watch`. Also returns the watch that is still set.
+    ///
+    /// If the task has expired meanwhile and its idempotency key was reused, waits for the outcome of the new task.
+    pub(super) async fn read_outcome(
+        &self,
+        task: &TaskRef,
+        mut watch: Option<OneshotWatch>,
+    ) -> Result<(TaskOutcomeRecord, Option<OneshotWatch>), Error> {
+        loop {
+            match self.read_status(task).await {
+                Err(Error::TaskNotFound { .. }) if is_keyed(&task.name) => watch = self.wait(task).await?,
+                record => return Ok((record?, watch)),
+            }
+        }
+    }
+
+    async fn read_status(&self, task: &TaskRef) -> Result<TaskOutcomeRecord, Error> {
         let (path, (reply, replied)) = (self.paths.status(&task.name), oneshot::channel());
         drop(self.reads.send(TaskOutcomeReadRequest { task: task.clone(), reply }));
         match replied.await.map_err(|_| self.ended())?? {

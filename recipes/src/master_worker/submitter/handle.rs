@@ -118,7 +118,7 @@ impl<O> TaskHandle<O> {
         }
         let read = async {
             let watch = self.driver.wait(&self.task).await?;
-            Ok::<_, Error>((self.driver.read_status(&self.task).await?, watch))
+            self.driver.read_outcome(&self.task, watch).await
         };
         let (record, watch) = match read.await {
             Ok(read) => read,

@@ -91,7 +91,7 @@ impl<O> TaskResultStream<O> {
         let reads =
             stream::iter(waits).buffer_unordered(MAX_WATCHED_TASKS).map(|(index, driver, task, finished)| async move {
                 match finished {
-                    Ok(watch) => (index, driver.read_status(&task).await.map(|status| (status, watch))),
+                    Ok(watch) => (index, driver.read_outcome(&task, watch).await),
                     Err(error) => (index, Err(error)),
                 }
             });
