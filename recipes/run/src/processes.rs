@@ -66,11 +66,16 @@ struct ProcfsProcess {
     session: i32,
     /// The start time, in clock ticks since boot.
     started: u64,
+    is_zombie: bool,
 }
 
-/// A list of live processes.
+/// A list of processes.
 pub(crate) struct ProcfsProcessList {
+    /// The live processes.
     processes: Vec<ProcfsProcess>,
+    /// The processes that have exited but have not been reaped. After a SIGKILL to the command's group, the watchdog's
+    /// zombie still shows the group's session and age.
+    zombies: Vec<ProcfsProcess>,
     marker: String,
 }
 
@@ -103,10 +108,12 @@ impl ProcfsProcessList {
                 group: id(5)?,
                 session: id(6)?,
                 started: field(22)?.parse().ok()?,
+                is_zombie: is_zombie(&stat),
             })
         };
-        let processes = std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(parse).collect();
-        ProcfsProcessList { processes, marker: marker.to_owned() }
+        let listed = std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(parse);
+        let (zombies, processes) = listed.partition(|process| process.is_zombie);
+        ProcfsProcessList { processes, zombies, marker: marker.to_owned() }
     }
 
     /// Returns `true` if `groups` contain a process other than `watchdog`.
@@ -132,7 +139,7 @@ impl ProcfsProcessList {
     /// A descendant whose parent has exited is found only if it is marked, or if its group is `known` from an earlier
     /// call. Daemons are not included, because they have a session of their own.
     pub(crate) fn nested_groups(&self, groups: &[Pid], known: &[Pid]) -> Vec<Pid> {
-        let sessions: BTreeSet<i32> = self.in_groups(groups).map(|process| process.session).collect();
+        let sessions: BTreeSet<i32> = self.in_groups_with_zombies(groups).map(|process| process.session).collect();
         // If the command called `setsid`, its process id is also the id of a POSIX session. That session can still have
         // processes when the command's group is empty, so `sessions` may not include it.
         let is_in_session = |process: &ProcfsProcess| {
@@ -165,9 +172,13 @@ impl ProcfsProcessList {
         self.processes.iter().filter(|process| process.is_in(groups))
     }
 
+    fn in_groups_with_zombies(&self, groups: &[Pid]) -> impl Iterator<Item = &ProcfsProcess> {
+        self.processes.iter().chain(&self.zombies).filter(|process| process.is_in(groups))
+    }
+
     /// Returns the processes that are not older than the oldest member of `groups`.
     fn started_since(&self, groups: &[Pid]) -> Vec<&ProcfsProcess> {
-        let oldest = self.in_groups(groups).map(|process| process.started).min().unwrap_or(u64::MAX);
+        let oldest = self.in_groups_with_zombies(groups).map(|process| process.started).min().unwrap_or(u64::MAX);
         self.processes.iter().filter(|process| process.started >= oldest).collect()
     }
 
@@ -210,7 +221,7 @@ impl ProcfsProcess {
 
     /// After an empty read of the environment, returns `false` if the process has exited or has no variables.
     fn was_in_exec(&self) -> bool {
-        let Some(stat) = read_stat(self.pid) else { return false };
+        let Some(stat) = read_stat(self.pid).filter(|stat| !is_zombie(stat)) else { return false };
         // Fields 50 and 51 are the environment's start and end addresses, which are 0 until `exec` sets them.
         let mut addresses = stat.split_whitespace().skip(50 - FIRST_STAT_FIELD);
         let (start, end) = (addresses.next(), addresses.next());
@@ -222,15 +233,18 @@ impl ProcfsProcess {
     }
 }
 
-/// Returns the fields of `/proc/PID/stat` from `FIRST_STAT_FIELD` on, or `None` if the process has exited.
+/// Returns the fields of `/proc/PID/stat` from `FIRST_STAT_FIELD` on, or `None` if the process has been reaped.
 #[expect(clippy::disallowed_methods, reason = "reads from procfs")]
 fn read_stat(pid: i32) -> Option<String> {
     let stat = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
     // The kernel truncates the program's name to 15 bytes, which can split a UTF-8 character.
     let stat = String::from_utf8_lossy(&stat);
     // The fields follow the program's name, which may contain spaces and parentheses.
-    let fields = stat.rsplit_once(") ")?.1;
-    (!fields.starts_with('Z')).then(|| fields.to_owned())
+    Some(stat.rsplit_once(") ")?.1.to_owned())
+}
+
+fn is_zombie(stat: &str) -> bool {
+    stat.starts_with('Z')
 }
 
 #[cfg(test)]
@@ -241,6 +255,8 @@ mod tests {
     use std::assert_matches;
     use std::os::unix::process::CommandExt;
     use std::process::{Command, Stdio};
+
+    use rustix::process::{WaitId, WaitIdOptions, waitid};
 
     use super::*;
 
@@ -263,6 +279,26 @@ mod tests {
         kill_groups(list, |_| (), &[Pid::from_child(&child)], &[], rustix::process::getpid());
         child.wait()?;
         assert_eq!(io::read_to_string(stdout)?, "");
+        Ok(())
+    }
+
+    /// Regression test: once a group had only zombies, its POSIX session and its age were unknown, so its marked
+    /// descendants were not found.
+    #[test]
+    fn nested_group_is_found_after_its_outer_group_was_killed() -> io::Result<()> {
+        let marker = format!("test-{}", std::process::id());
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", "timeout 200 sh -c 'echo; exec sleep 200'; true"]).env(MARKER_VARIABLE, &marker);
+        let mut child = command.process_group(0).stdout(Stdio::piped()).spawn()?;
+        let (groups, own) = ([Pid::from_child(&child)], rustix::process::getpid());
+        child.stdout.take().unwrap().read_exact(&mut [0])?;
+        let before = ProcfsProcessList::all(&marker).nested_groups(&groups, &[]);
+        child.kill()?;
+        waitid(WaitId::Pid(groups[0]), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)?;
+        let after = ProcfsProcessList::all(&marker).nested_groups(&groups, &[]);
+        kill_groups(|| ProcfsProcessList::all(&marker), |_| (), &before, &[], own);
+        child.wait()?;
+        assert_eq!((before.len(), after), (1, before));
         Ok(())
     }
 

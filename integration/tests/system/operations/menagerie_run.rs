@@ -458,6 +458,18 @@ fn detached_groups_end_with_the_command() -> TestResult {
     check(script, &"dead\n".repeat(12))
 }
 
+/// Regression test: after a SIGKILL to the command's whole process group, which includes the watchdog process, its
+/// nested groups were not found and kept running without the lock.
+#[test]
+fn nested_group_dies_if_the_commands_group_is_killed() -> TestResult {
+    let script = r"
+        echo 'echo $$ >new; mv new pid; exec sleep 200' >inner
+        menagerie-run lock /x -- sh -c 'timeout 200 sh inner &
+            until grep -qs ^sleep /proc/$(cat pid)/cmdline; do sleep 0.05; done; kill -KILL 0'
+        gone $(cat pid); echo dead";
+    check(script, "dead\n")
+}
+
 /// Regression test: a nested `menagerie-run` overwrote the environment variable by which the outer one finds its
 /// command's processes.
 ///
