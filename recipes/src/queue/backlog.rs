@@ -142,8 +142,8 @@ struct CachedQueueView {
 /// The result of searching the backlog for a free item.
 pub(super) enum QueueItemSearchResult {
     Item(QueueItemReservation),
-    /// No item is free. Holds the time until the next delayed item is due or the locks must be listed again, or `None`
-    /// if neither is pending.
+    /// No item is free. Holds the time until the next delayed item is due or a directory must be listed again, or
+    /// `None` if neither is pending.
     Nothing(Option<Duration>),
 }
 
@@ -273,11 +273,11 @@ impl QueueBacklogItemCache {
         // The lock of a cancelled take, or of a dropped delivery or stream, is deleted in the background. Picking
         // before that would skip the item, or mistake the lock for another consumer's.
         cleanup::until_descendants_deleted(client, &config.locks()).await;
-        let mut now_ms = None;
+        let (started, mut now_ms) = (Instant::now(), None);
         loop {
             let changed = self.changed();
             // An error drops the view and its watches, so wake the takes that depend on them.
-            match self.try_pick(config, tried, now_ms).inspect_err(|_| self.notifier.0.notify_waiters())? {
+            match self.try_pick(config, tried, started, now_ms).inspect_err(|_| self.notifier.0.notify_waiters())? {
                 Ok(pick) => return Ok(pick),
                 Err(QueueStateToFetch::Time) => now_ms = Some(config.now_ms(client).await?),
                 Err(QueueStateToFetch::SharedLists(deadline)) => {
@@ -308,6 +308,7 @@ impl QueueBacklogItemCache {
         self: &Arc<Self>,
         config: &QueueConfig,
         tried: &BTreeSet<String>,
+        started: Instant,
         now_ms: Option<u64>,
     ) -> Result<Result<QueueItemSearchResult, QueueStateToFetch>, Error> {
         let mut state = self.state();
@@ -326,7 +327,9 @@ impl QueueBacklogItemCache {
         }
         let waker = Waker::from(Arc::clone(&self.notifier));
         let mut context = Context::from_waker(&waker);
-        if !view.apply_item_events(config, &mut context, &mut state.skipped)? {
+        if !view.items.has_oneshot_listing_since(started)
+            && !view.apply_item_events(config, &mut context, &mut state.skipped)?
+        {
             return Ok(Err(state.start_refresh(view)));
         }
         state.skipped.clear_if_recreated(view.directory);
@@ -340,16 +343,23 @@ impl QueueBacklogItemCache {
         let due_in = now_ms.and_then(|now_ms| view.index.promote_due(now_ms)).map(Duration::from_millis);
         let mut recheck_in = None;
         if view.index.has_due() {
-            if !view.apply_lock_events(&mut context, &mut state) {
+            if !view.apply_lock_events(&mut context, &mut state, started) {
                 return Ok(Err(state.start_refresh(view)));
             }
             recheck_in = view.hidden.recheck_in();
         }
         state.missed.clear();
-        let due_in = due_in.into_iter().chain(recheck_in).min();
+        let mut due_in = due_in.into_iter().chain(recheck_in).min();
         let choice = state.choose(&mut view.index, tried);
         if choice.is_none() {
             state.skipped.end_scan();
+            // Poll the watches that this pick has ignored, so that a waiting take does not miss their events.
+            let has_fired = |watch: &mut ChildChangeWatch| {
+                watch.has_oneshot_listing_since(started) && watch.poll(&mut context).is_ready()
+            };
+            if [&mut view.items, &mut view.locks].into_iter().any(has_fired) {
+                due_in = Some(Duration::ZERO);
+            }
         }
         state.view = Some(view);
         let backlog = Arc::clone(self);
@@ -459,12 +469,18 @@ impl CachedQueueView {
 
     /// Applies the pending watch events for locks. A missed item that no event explains is treated as locked.
     /// Returns `false` if the directory must be listed again.
-    fn apply_lock_events(&mut self, context: &mut Context<'_>, state: &mut QueueListingAndClaims) -> bool {
+    fn apply_lock_events(
+        &mut self,
+        context: &mut Context<'_>,
+        state: &mut QueueListingAndClaims,
+        pick_started: Instant,
+    ) -> bool {
         if self.hidden.recheck_in() == Some(Duration::ZERO) {
             self.locks.invalidate();
         }
         let mut explained = BTreeSet::new();
         while !self.locks.is_stale()
+            && !self.locks.has_oneshot_listing_since(pick_started)
             && let Poll::Ready(change) = self.locks.poll_with_writes(context, |name| state.on_lock_written(name))
         {
             match &change {
@@ -538,6 +554,7 @@ impl Wake for WaitingQueueTakesWaker {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use menagerie_core::embedded::Server;
+    use menagerie_core::wire::CreateMode;
 
     use super::*;
     use crate::queue::layout::QueueLayout;
@@ -596,6 +613,42 @@ mod tests {
         backlog.invalidate();
         // On a very slow machine, the skip may have expired.
         assert!(matches!(pick().await, QueueItemSearchResult::Nothing(_)) || skipped_at.elapsed().as_secs() > 30);
+    }
+
+    /// Regression test: without persistent watches, a pick discarded its listing if a put or a claim had followed it.
+    /// A busy queue therefore delivered nothing.
+    #[tokio::test]
+    async fn busy_queue_does_not_starve_a_pick_with_oneshot_watches() {
+        let server = Server::start().await.unwrap();
+        let client = Client::connect(server.connect_string()).await.unwrap();
+        let config = QueueConfig { root: "/q".to_owned(), ..QueueConfig::default() };
+        let queue = crate::Queue::with_codec(crate::codec::TextCodec, "/q").on(&client);
+        queue.put(&String::new()).await.unwrap();
+        let _first = queue.take().await.unwrap();
+        queue.put(&String::new()).await.unwrap();
+        let first_two = BTreeSet::from(["queue-0000000000".to_owned(), "queue-0000000001".to_owned()]);
+        for (directory, tried) in [(config.items(), BTreeSet::new()), (config.locks(), first_two)] {
+            let backlog = Arc::new(QueueBacklogItemCache::default());
+            let [items, locks] = [config.items(), config.locks()].map(ChildChangeWatch::with_oneshot_watches);
+            backlog.state().view = Some(Box::new(CachedQueueView { items, locks, ..CachedQueueView::new(&config) }));
+            let mut pick = std::pin::pin!(backlog.pick(&config, &client, &tried, false));
+            let mut polls = 0..20;
+            let picked = loop {
+                assert!(polls.next().is_some(), "changes in {directory} starved the pick");
+                if let Poll::Ready(picked) = pick.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                    break picked.unwrap();
+                }
+                // These requests follow the pick's listing, and their watch event precedes their reply.
+                let other = path::join(&directory, "queue-0000000099");
+                client.create(&other, "", CreateMode::Persistent).await.unwrap();
+                client.delete(&other, -1).await.unwrap();
+            };
+            match picked {
+                QueueItemSearchResult::Item(item) => assert_eq!(item.name, "queue-0000000001"),
+                // A waiting take must not sleep, because the watch has already fired.
+                QueueItemSearchResult::Nothing(due_in) => assert!(!tried.is_empty() && due_in == Some(Duration::ZERO)),
+            }
+        }
     }
 
     /// Regression test: servers send no event for the deletion of an unreadable item, so its skip remained and kept

@@ -98,7 +98,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
     }
 
     /// Starts claims up to the prefetch limit. If too few items are available, returns the time until a delayed item is
-    /// due or the locks must be listed again, if either is pending.
+    /// due or a directory must be listed again, if either is pending.
     async fn fill(&mut self, client: &Client, backlog: &Arc<QueueBacklogItemCache>) -> Result<Option<Duration>, Error> {
         while self.claims.len() <= self.consumer.config.prefetch {
             match backlog.pick(&self.consumer.config, client, &BTreeSet::new(), self.claims.is_empty()).await? {

@@ -2,10 +2,12 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker, ready};
 
-use menagerie_core::client::{Client, Error, OneshotWatch, PersistentWatch, WatchedEvent, WatchedEventKind};
+use menagerie_core::client::{Call, Client, Error, OneshotWatch, PersistentWatch, WatchedEvent, WatchedEventKind};
 use menagerie_core::wire::{AddWatchMode, ErrorCode, Stat, path};
+use tokio::time::Instant;
 
 use crate::common::retry::{await_or_retry, optional, pause_after, until_answered};
 
@@ -32,9 +34,18 @@ enum ChildChangeWatchState {
     Missing,
     /// A persistent recursive watch, whose events name the changed child.
     Persistent(PersistentWatch),
-    /// A one-shot watch, which only signals that the directory changed.
-    Oneshot(OneshotWatch),
+    /// A one-shot watch, which only signals that the directory changed. Its listing was requested at `listed_at`.
+    Oneshot {
+        watch: OneshotWatch,
+        listed_at: Instant,
+    },
 }
+
+/// Whether a server has refused this session's `addWatch` as unimplemented. Stored with [`Client::extension`].
+///
+/// ZooKeeper 3.5 also closes the connection, which suspends all guards of the session. So the request is not repeated.
+#[derive(Default)]
+struct AddWatchUnsupportedFlag(AtomicBool);
 
 impl ChildChangeWatch {
     pub(crate) fn new(directory: String) -> Self {
@@ -59,6 +70,14 @@ impl ChildChangeWatch {
         self.is_stale
     }
 
+    /// Returns `true` if a valid listing with a one-shot watch was requested after `time`.
+    ///
+    /// An operation that started at `time` can use that listing without polling for later changes. Each change would
+    /// require a new listing, so the operation might never finish in a busy directory.
+    pub(crate) fn has_oneshot_listing_since(&self, time: Instant) -> bool {
+        !self.is_stale && matches!(self.watch, ChildChangeWatchState::Oneshot { listed_at, .. } if listed_at > time)
+    }
+
     /// Polls for the next change since the last listing or poll.
     ///
     /// Returns `Ready(None)` if the change is unknown and the children must be listed again.
@@ -76,7 +95,7 @@ impl ChildChangeWatch {
         let change = loop {
             let event = match &mut self.watch {
                 ChildChangeWatchState::Persistent(watch) => ready!(pin!(watch.next()).poll(context)),
-                ChildChangeWatchState::Oneshot(watch) => {
+                ChildChangeWatchState::Oneshot { watch, .. } => {
                     ready!(watch.poll_changed(context));
                     None
                 }
@@ -114,11 +133,11 @@ impl ChildChangeWatch {
         if !self.is_stale {
             poll_fn(|context| self.poll(context)).await;
         }
-        if matches!(self.watch, ChildChangeWatchState::Missing) && !self.is_oneshot_only {
-            match until_answered(|| client.watch(&self.directory, AddWatchMode::PersistentRecursive)).await {
-                Ok(watch) => self.watch = ChildChangeWatchState::Persistent(watch),
-                Err(error) if error.code() == Some(ErrorCode::Unimplemented) => self.is_oneshot_only = true,
-                Err(error) => return Err(error),
+        while matches!(self.watch, ChildChangeWatchState::Missing)
+            && let Some(watching) = self.send_add_watch(client)
+        {
+            if let Some(watch) = await_add_watch(client, watching).await? {
+                self.watch = ChildChangeWatchState::Persistent(watch);
             }
         }
         if matches!(self.watch, ChildChangeWatchState::Persistent(_)) {
@@ -151,44 +170,37 @@ impl ChildChangeWatch {
     }
 
     async fn read_list(&mut self, client: &Client) -> Result<(Vec<String>, Stat), Error> {
-        let read = || client.get_children_with_stat(&self.directory);
         if let ChildChangeWatchState::Persistent(watch) = &mut self.watch {
             // Discard the queued events. The new listing includes their effects.
             while let Poll::Ready(Some(_)) = pin!(watch.next()).poll(&mut Context::from_waker(Waker::noop())) {}
-            return until_answered(read).await;
+            return until_answered(|| client.get_children_with_stat(&self.directory)).await;
         }
-        if !self.is_oneshot_only {
-            let watch = || client.watch(&self.directory, AddWatchMode::PersistentRecursive);
-            // Pipeline both requests so that they share one round trip.
-            let (watching, reading) = (watch(), read());
-            let (watched, reading) = match watching.await {
-                // Discard the pipelined listing. No event would report a change between it and the retried watch.
-                Err(error) if error.is_retryable() => {
-                    drop(reading);
-                    pause_after(&error).await;
-                    let watched = until_answered(watch).await;
-                    (watched, read())
-                }
-                watched => (watched, reading),
-            };
-            match watched {
-                Ok(watch) => {
-                    let names = await_or_retry(reading, read).await;
-                    self.watch = ChildChangeWatchState::Persistent(watch);
-                    return names;
-                }
-                Err(error) if error.code() == Some(ErrorCode::Unimplemented) => self.is_oneshot_only = true,
-                Err(error) => return Err(error),
+        while let Some(watching) = self.send_add_watch(client) {
+            // Pipeline both requests so that they share one round trip. If the watch fails, discard the listing,
+            // because no event would report a change between it and the retried watch.
+            let read = || client.get_children_with_stat(&self.directory);
+            let reading = read();
+            if let Some(watch) = await_add_watch(client, watching).await? {
+                let names = await_or_retry(reading, read).await;
+                self.watch = ChildChangeWatchState::Persistent(watch);
+                return names;
             }
         }
         self.list_with_oneshot_watch(client).await
     }
 
+    /// Sends the request for a persistent watch, or returns `None` if only one-shot watches can be used.
+    fn send_add_watch(&mut self, client: &Client) -> Option<Call<PersistentWatch>> {
+        self.is_oneshot_only |= client.extension(AddWatchUnsupportedFlag::default).0.load(Ordering::Relaxed);
+        (!self.is_oneshot_only).then(|| client.watch(&self.directory, AddWatchMode::PersistentRecursive))
+    }
+
     async fn list_with_oneshot_watch(&mut self, client: &Client) -> Result<(Vec<String>, Stat), Error> {
         loop {
+            let listed_at = Instant::now();
             let no_node = match until_answered(|| client.get_children_and_watch(&self.directory)).await {
                 Ok((names, stat, watch)) => {
-                    self.watch = ChildChangeWatchState::Oneshot(watch);
+                    self.watch = ChildChangeWatchState::Oneshot { watch, listed_at };
                     return Ok((names, stat));
                 }
                 Err(error) if !error.is_no_node() => return Err(error),
@@ -196,11 +208,23 @@ impl ChildChangeWatch {
             };
             let (stat, watch) = until_answered(|| client.exists_and_watch(&self.directory)).await?;
             if stat.is_none() {
-                self.watch = ChildChangeWatchState::Oneshot(watch);
+                self.watch = ChildChangeWatchState::Oneshot { watch, listed_at };
                 return Err(no_node);
             }
         }
     }
+}
+
+/// Returns the new watch, or `None` if the caller must try again, with one-shot watches if the server has no others.
+async fn await_add_watch(client: &Client, watching: Call<PersistentWatch>) -> Result<Option<PersistentWatch>, Error> {
+    match watching.await {
+        Err(error) if error.code() == Some(ErrorCode::Unimplemented) => {
+            client.extension(AddWatchUnsupportedFlag::default).0.store(true, Ordering::Relaxed);
+        }
+        Err(error) if error.is_retryable() => pause_after(&error).await,
+        watch => return watch.map(Some),
+    }
+    Ok(None)
 }
 
 fn child_change(event: &WatchedEvent) -> Option<ChildCreatedOrDeleted> {
@@ -300,9 +324,7 @@ mod tests {
             let request = read_frame(&mut downstream).await?;
             if request[8..12] == OpCode::AddWatch.code().to_be_bytes() {
                 if !std::mem::replace(&mut has_throttled, true) {
-                    let (length, zxid, code) = (16i32.to_be_bytes(), 0i64.to_be_bytes(), ErrorCode::ThrottledOp.code());
-                    let reply = [&length[..], &request[4..8], &zxid[..], &code.to_be_bytes()[..]].concat();
-                    downstream.write_all(&reply).await?;
+                    downstream.write_all(&error_reply(&request, ErrorCode::ThrottledOp)).await?;
                     continue;
                 }
                 other.create("/a/b", "", CreateMode::Persistent).await?;
@@ -311,6 +333,56 @@ mod tests {
             let reply = read_frame(&mut upstream).await?;
             downstream.write_all(&reply).await?;
         }
+    }
+
+    /// Regression test: every new tracker sent `addWatch` again, and ZooKeeper 3.5 closed the connection each time.
+    #[tokio::test]
+    async fn missing_persistent_watches_are_detected_once_per_session() -> TestResult {
+        let server = Server::start().await?;
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let (address, mut refused) = (listener.local_addr()?.to_string(), 0);
+        let observe = async {
+            let client = Client::connect(address).await?;
+            let list = async || drain(&mut ChildChangeWatch::new("/a".to_owned()), &client).await;
+            let (first, second) = tokio::try_join!(list(), list())?;
+            assert_eq!([first, second, list().await?], [["missing"]; 3]);
+            ChildChangeWatch::new("/a".to_owned()).changed(&client).await?;
+            TestResult::Ok(())
+        };
+        tokio::select! {
+            biased;
+            outcome = observe => outcome?,
+            outcome = refuse_add_watch(&listener, &server, &mut refused) => outcome?,
+        }
+        assert_eq!(refused, 1);
+        Ok(())
+    }
+
+    /// Relays one request at a time. Like ZooKeeper 3.5, answers `addWatch` with `UNIMPLEMENTED` and closes the
+    /// connection. Returns only errors.
+    async fn refuse_add_watch(listener: &TcpListener, server: &Server, refused: &mut usize) -> TestResult {
+        loop {
+            let (mut downstream, _) = listener.accept().await?;
+            let mut upstream = TcpStream::connect(server.connect_string()).await?;
+            upstream.write_all(&read_frame(&mut downstream).await?).await?;
+            downstream.write_all(&read_frame(&mut upstream).await?).await?;
+            while let Ok(request) = read_frame(&mut downstream).await {
+                if request[8..12] == OpCode::AddWatch.code().to_be_bytes() {
+                    *refused += 1;
+                    downstream.write_all(&error_reply(&request, ErrorCode::Unimplemented)).await?;
+                    // Closing a socket with unread requests could discard the reply.
+                    downstream.shutdown().await?;
+                    tokio::io::copy(&mut downstream, &mut tokio::io::sink()).await.ok();
+                } else {
+                    upstream.write_all(&request).await?;
+                    downstream.write_all(&read_frame(&mut upstream).await?).await?;
+                }
+            }
+        }
+    }
+
+    fn error_reply(request: &[u8], code: ErrorCode) -> Vec<u8> {
+        [&16i32.to_be_bytes()[..], &request[4..8], &0i64.to_be_bytes(), &code.code().to_be_bytes()].concat()
     }
 
     /// Reads one frame, including its length prefix.
