@@ -106,6 +106,11 @@ impl<T: CallResponder, W> UnsentAndOutstandingRequests<T, W> {
         self.outstanding.pop_front()
     }
 
+    /// Removes the outstanding request with this xid, even if older ones are outstanding too.
+    pub(crate) fn take_out_of_order(&mut self, xid: i32) -> Option<OutstandingRequest<T, W>> {
+        self.outstanding.remove(self.outstanding.iter().position(|request| request.xid == xid)?)
+    }
+
     /// Takes all outstanding requests, oldest first, after a connection loss. Also discards queued watch removals,
     /// which applied only to that connection.
     pub(crate) fn take_outstanding(&mut self) -> VecDeque<OutstandingRequest<T, W>> {

@@ -91,7 +91,16 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
                     request.responder.iter().for_each(|responder| responder.replied(header.zxid));
                     self.on_reply(now, request, header.err, reader.rest());
                 }
-                None => self.drop_connection(now, &format!("reply with xid {xid} is out of order")),
+                None => {
+                    // ZooKeeper rejects an unknown operation ahead of earlier replies, and then closes the connection.
+                    // The caller needs that error, because it would retry after a connection loss.
+                    if header.err == ErrorCode::Unimplemented.code()
+                        && let Some(request) = self.pending.take_out_of_order(xid)
+                    {
+                        self.on_reply(now, request, header.err, reader.rest());
+                    }
+                    self.drop_connection(now, &format!("reply with xid {xid} is out of order"));
+                }
             },
         }
         Ok(())

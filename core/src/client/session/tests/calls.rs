@@ -47,6 +47,19 @@ fn a_reply_out_of_order_ends_the_connection() {
     assert_eq!(harness.state(), SessionState::Suspended);
 }
 
+/// Regression test: ZooKeeper's error for an unknown operation overtakes earlier replies. The call failed with a
+/// connection loss instead, so its caller kept retrying, and the server closed the connection each time.
+#[test]
+fn unimplemented_error_reaches_its_call_even_out_of_order() {
+    let mut harness = ClientSessionHarness::connected(1);
+    let (write, unknown, later) = (harness.write(), harness.read(), harness.read());
+    harness.sent();
+    harness.reply(2, -1, ErrorCode::Unimplemented.code());
+    assert_matches!(unknown.cause(), ClientErrorCause::Code { code: ErrorCode::Unimplemented, .. });
+    assert!(write.is_outcome_unknown() && later.is_connection_loss());
+    assert_eq!(harness.state(), SessionState::Suspended);
+}
+
 #[test]
 fn an_abandoned_call_is_not_sent_or_its_reply_is_ignored() {
     let mut harness = ClientSessionHarness::connected(1);
