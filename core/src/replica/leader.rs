@@ -321,7 +321,7 @@ impl Replica {
             self.delete_ahead_of_close(session, paths);
             paths = self.stage_close(session);
         }
-        self.charge_close(self.peer.next_zxid(), 1 + paths.len() as u64);
+        self.charge_close(self.peer.next_zxid(), 1 + work::of_paths(&paths));
         if self.config.local_sessions_enabled {
             self.leading.closed_sessions.insert(session);
         }

@@ -9,7 +9,9 @@ use bytes::Bytes;
 
 use super::learner::{PendingRequestOnLearner, PendingRevalidation};
 use super::reply::{DeferredReply, accept_response};
-use super::{ConnId, MonotonicAndWallTime, Replica, ReplicaClientRequest, ReplicaOutput, SessionOwner, TxnOrigin};
+use super::{
+    ConnId, MonotonicAndWallTime, Replica, ReplicaClientRequest, ReplicaOutput, SessionOwner, TxnOrigin, work,
+};
 use crate::state::session::SessionTouchError;
 use crate::wire::Zxid;
 use crate::wire::proto::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
@@ -413,8 +415,8 @@ impl Replica {
         self.leading.close_queue.deferred(session)
     }
 
-    /// Proposes the deletion of one batch of ephemeral znodes if `session` has more than `work_per_iteration` of them.
-    /// Returns whether it did.
+    /// Proposes the deletion of one batch of ephemeral znodes if deleting all those of `session` would exceed
+    /// `work_per_iteration`. Returns whether it did.
     ///
     /// The session is first marked as closing in the log. After a failover, the next leader then finishes the close and
     /// does not let the client resume a session that has lost some of its znodes. A ZooKeeper leader would, so there
@@ -423,14 +425,18 @@ impl Replica {
         if !self.peer.has_only_menagerie_members() {
             return false;
         }
-        let batch_limit = usize::try_from(self.config.work_per_iteration).unwrap_or(usize::MAX);
         let shared = std::sync::Arc::clone(&self.shared);
         let tree = shared.tree();
-        let left = self.leading.pending.unchanged_ephemerals(&tree, session).take(batch_limit.saturating_add(1));
-        let mut paths: Vec<String> = left.collect();
+        let (mut paths, mut total_work) = (Vec::new(), 0);
+        let exceeds_budget = self.leading.pending.unchanged_ephemerals(&tree, session).any(|path| {
+            total_work += work::of_bytes(path.len());
+            let is_excess = total_work > self.config.work_per_iteration && !paths.is_empty();
+            paths.extend((!is_excess).then_some(path));
+            is_excess
+        });
         drop(tree);
         let fit = self.batch_len(&paths);
-        if paths.len() <= batch_limit || fit == 0 {
+        if !exceeds_budget || fit == 0 {
             return false;
         }
         paths.truncate(fit);
@@ -474,7 +480,7 @@ impl Replica {
         let tree = shared.tree();
         let zxid = self.peer.next_zxid();
         self.leading.pending.begin();
-        self.charge_close(zxid, paths.len() as u64);
+        self.charge_close(zxid, work::of_paths(&paths));
         let deletions: Vec<Txn> = paths.into_iter().map(|path| Txn::Delete { path }).collect();
         for deletion in &deletions {
             let header = TxnHeader { zxid, kind: deletion.kind().code(), ..TxnHeader::default() };

@@ -29,6 +29,11 @@ pub(super) fn of_bytes(bytes: usize) -> u64 {
     1 + (bytes / BYTES_PER_UNIT) as u64
 }
 
+/// Returns the work units for deleting the znodes at `paths`.
+pub(super) fn of_paths(paths: &[String]) -> u64 {
+    paths.iter().map(|path| of_bytes(path.len())).sum()
+}
+
 /// Returns the work units for queueing an event of `frame_bytes` bytes for each of `watchers` connections.
 pub(super) fn of_events(watchers: usize, frame_bytes: usize) -> u64 {
     (watchers.saturating_mul(EVENT_OVERHEAD_BYTES + frame_bytes) / BYTES_PER_UNIT) as u64
@@ -44,7 +49,8 @@ pub(super) fn of_txn(txn: &Txn) -> u64 {
     let data = |data: Option<&bytes::Bytes>| of_bytes(data.map_or(0, bytes::Bytes::len));
     match txn {
         Txn::Multi(txns) => 1 + txns.iter().map(of_txn).sum::<u64>(),
-        Txn::CloseSession { paths } => 1 + paths.as_ref().map_or(0, Vec::len) as u64,
+        Txn::CloseSession { paths } => 1 + paths.as_deref().map_or(0, of_paths),
+        Txn::Delete { path } => of_bytes(path.len()),
         Txn::Create(_, create) | Txn::CreateContainer(create) | Txn::CreateTtl(create, _) => data(create.data.as_ref()),
         Txn::SetData { data: bytes, .. } | Txn::Reconfig { data: bytes, .. } => data(bytes.as_ref()),
         _ => 1,

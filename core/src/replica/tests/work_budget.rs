@@ -288,6 +288,21 @@ fn watches_of_a_closed_connection_are_removed_over_several_iterations() {
     assert!(member.shared.watches().is_empty() && member.replica.poll_timeout() > 101);
 }
 
+/// Regression test: a close counted each ephemeral znode as one unit of work, however long its path was.
+#[test]
+fn close_of_a_session_with_long_paths_is_spread_over_iterations() {
+    let (mut member, session) = TestReplica::connected();
+    let parent = format!("/{}", "p".repeat(20_000));
+    member.create_all(session, [parent.clone()], 0);
+    member.create_all(session, (0..30).map(|number| format!("{parent}/{number}")), 1);
+    member.replica.config.work_per_iteration = BUDGET;
+    member.send(CONN, session, OpCode::CloseSession, &Vec::<i32>::new());
+    let proposed: usize = member.replica.leading.proposals.iter().map(|it| it.record.txn.length_hint()).sum();
+    assert!((1..=BUDGET).contains(&work::of_bytes(proposed)), "{proposed} bytes were proposed at once");
+    member.run_until_idle();
+    assert!(member.shared.tree().ephemeral_count() == 0 && !member.shared.has_session(session));
+}
+
 /// Regression test: a multi checked a long ACL again for each operation, and the checks did not count as work.
 #[test]
 fn long_acl_is_checked_once_per_multi() {
