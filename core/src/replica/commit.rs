@@ -269,7 +269,7 @@ fn trigger_watches(
             DataTreeChange::AclChanged { .. } => {}
         }
     }
-    work
+    work + work::of_acl_checks(&verdicts)
 }
 
 fn encode_write_reply(out: &mut BytesMut, xid: i32, zxid: Zxid, op: OpCode, txn: &Txn, outcome: TxnApplyResult) {

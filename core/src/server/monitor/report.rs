@@ -1,5 +1,6 @@
 //! Builds the member report, and removes from it the paths and client details that a caller may not see.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
@@ -10,10 +11,13 @@ use crate::inspect::activity::{
 use crate::replica::TreeIntegrityStatus;
 use crate::server::ServerContext;
 use crate::server::telemetry::metrics::SampledClientIdentity;
-use crate::state::auth;
+use crate::state::auth::{self, AclVerdictCache};
 use crate::state::session::password;
-use crate::state::tree::{CONFIG_PATH, DataTree};
+use crate::state::tree::{CONFIG_PATH, DataTree, NodeRef};
 use crate::wire::{Id, Perms, path};
+
+/// The most bytes that one report compares in checks of long ACLs. Beyond that, it hides the paths that need more.
+const MAX_ACL_CHECK_COST: usize = 64 << 20;
 
 /// Returns this member's report for a caller with the identities `ids`.
 ///
@@ -114,6 +118,7 @@ struct DiagnosticsViewerPermissions<'a> {
     is_super: bool,
     may_list_connections: bool,
     visibility: ReportRedactionPolicy,
+    verdicts: RefCell<AclVerdictCache>,
 }
 
 impl<'a> DiagnosticsViewerPermissions<'a> {
@@ -129,7 +134,15 @@ impl<'a> DiagnosticsViewerPermissions<'a> {
             sessions: may_list_connections || (is_root_admin && tree.session_passwords().is_protecting()),
             identities: is_super || (is_root_admin && !context.has_super_user()),
         };
-        DiagnosticsViewerPermissions { context, tree, ids, is_super, may_list_connections, visibility }
+        DiagnosticsViewerPermissions {
+            context,
+            tree,
+            ids,
+            is_super,
+            may_list_connections,
+            visibility,
+            verdicts: RefCell::default(),
+        }
     }
 
     fn restrict_heavy_hitters(&self, hitters: &mut TrafficRankings) {
@@ -185,6 +198,11 @@ impl<'a> DiagnosticsViewerPermissions<'a> {
         }
     }
 
+    fn may_read(&self, node: &NodeRef<'_>) -> bool {
+        let auth = &self.context.auth;
+        self.verdicts.borrow_mut().permits_within(MAX_ACL_CHECK_COST, auth, node.acl(), self.ids, Perms::READ)
+    }
+
     fn fold_optional(&self, path: &mut Option<String>) {
         if let Some(path) = path {
             self.fold(path);
@@ -208,7 +226,7 @@ impl<'a> DiagnosticsViewerPermissions<'a> {
         let ancestors: Vec<&str> = path::ancestors(path).collect();
         for at in ancestors.into_iter().rev() {
             let node = self.tree.node(at);
-            if node.as_ref().is_some_and(|node| !auth::permits(&self.context.auth, node.acl(), self.ids, Perms::READ)) {
+            if node.as_ref().is_some_and(|node| !self.may_read(node)) {
                 break;
             }
             visible = at.len();

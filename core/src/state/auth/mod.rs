@@ -1,6 +1,7 @@
 //! Authentication of connections and ACL checks. This module does no I/O and does not depend on the data tree.
 
 mod digest;
+mod grant_index;
 mod ip;
 mod verdict_cache;
 mod x509;

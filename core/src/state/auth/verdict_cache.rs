@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::grant_index::AclGrantIndex;
 use super::{AuthConfig, encoded_len, permits};
 use crate::wire::{Acl, Id, Perms};
 
@@ -10,6 +11,8 @@ use crate::wire::{Acl, Id, Perms};
 const MAX_CHEAP_COST: usize = 1024;
 /// The number of entries above which an ACL exceeds `MAX_CHEAP_COST`. Each entry encodes to at least 12 bytes.
 const MAX_CHEAP_ENTRIES: usize = MAX_CHEAP_COST / 12;
+/// The number of entries from which a binary search is faster than a scan.
+const MIN_INDEXED_ENTRIES: usize = 8;
 /// The number of verdicts at which the cache is cleared. One transaction can notify many clients about many znodes.
 const MAX_VERDICTS: usize = 1 << 16;
 
@@ -18,6 +21,8 @@ const MAX_VERDICTS: usize = 1 << 16;
 pub struct AclVerdictCache {
     /// Each value holds its ACL, so that no other ACL can be allocated at the address in the key.
     verdicts: BTreeMap<AclVerdictCacheKey, (Arc<[Acl]>, bool)>,
+    /// An index for each ACL address and permission that was checked for a `client`, because more clients may follow.
+    indexes: BTreeMap<(usize, i32), AclGrantIndex>,
     cost: usize,
 }
 
@@ -36,24 +41,52 @@ impl AclVerdictCache {
         ids: &[Id],
         needed: Perms,
     ) -> bool {
-        if config.skip_acl || (acl.len() <= MAX_CHEAP_ENTRIES && check_cost(acl, ids) <= MAX_CHEAP_COST) {
+        if is_cheap(config, acl, ids) {
             return permits(config, acl, ids, needed);
         }
         if self.verdicts.len() >= MAX_VERDICTS {
             self.verdicts.clear();
+            self.indexes.values_mut().for_each(AclGrantIndex::forget_addresses);
         }
-        let key = (Arc::as_ptr(acl).addr(), client, needed.0);
-        let (_, is_permitted) = self.verdicts.entry(key).or_insert_with(|| {
-            self.cost = self.cost.saturating_add(check_cost(acl, ids));
-            (Arc::clone(acl), permits(config, acl, ids, needed))
+        let (address, mut cost) = (Arc::as_ptr(acl).addr(), 0);
+        let (_, is_permitted) = self.verdicts.entry((address, client, needed.0)).or_insert_with(|| {
+            let is_permitted = if client.is_some() && acl.len() >= MIN_INDEXED_ENTRIES {
+                let index = self.indexes.entry((address, needed.0));
+                index.or_insert_with(|| AclGrantIndex::new(acl, needed, &mut cost)).permits(config, ids, &mut cost)
+            } else {
+                cost = check_cost(acl, ids);
+                permits(config, acl, ids, needed)
+            };
+            (Arc::clone(acl), is_permitted)
         });
+        self.cost = self.cost.saturating_add(cost);
         *is_permitted
+    }
+
+    /// Like [`Self::permits`] for one client, but once [`Self::cost`] exceeds `max_cost`, returns `false` instead of
+    /// doing another expensive check.
+    pub fn permits_within(
+        &mut self,
+        max_cost: usize,
+        config: &AuthConfig,
+        acl: &Arc<[Acl]>,
+        ids: &[Id],
+        needed: Perms,
+    ) -> bool {
+        let is_affordable = self.cost <= max_cost
+            || is_cheap(config, acl, ids)
+            || self.verdicts.contains_key(&(Arc::as_ptr(acl).addr(), None, needed.0));
+        is_affordable && self.permits(config, acl, None, ids, needed)
     }
 
     /// Returns the total cost of the expensive checks that missed the cache, in bytes compared.
     pub fn cost(&self) -> usize {
         self.cost
     }
+}
+
+fn is_cheap(config: &AuthConfig, acl: &[Acl], ids: &[Id]) -> bool {
+    config.skip_acl || (acl.len() <= MAX_CHEAP_ENTRIES && check_cost(acl, ids) <= MAX_CHEAP_COST)
 }
 
 /// Returns an upper bound on the bytes that a check compares: each entry of `acl` with each of `ids`.
@@ -79,5 +112,31 @@ mod tests {
             assert!(!cache.permits(&config, &bob_acl, Some(1), &ann, Perms::READ));
             assert_eq!(cache.cost(), 4 * check_cost(&ann_acl, &ann));
         }
+    }
+
+    /// Regression test: a member report scanned a long ACL again for every ancestor of every path, without a limit.
+    #[test]
+    fn only_new_expensive_checks_are_denied_beyond_the_limit() {
+        let (config, mut cache) = (AuthConfig::default(), AclVerdictCache::default());
+        let long = || -> Arc<[Acl]> { (0..100).flat_map(|_| Acl::open()).collect() };
+        let (first, second, short) = (long(), long(), Acl::open().into());
+        let verdicts =
+            [&first, &second, &first, &short].map(|acl| cache.permits_within(1, &config, acl, &[], Perms::READ));
+        assert_eq!((verdicts, cache.cost()), ([true, false, true, true], check_cost(&first, &[])));
+    }
+
+    /// Regression test: a watch event scanned a long ACL for each identity of each watcher.
+    #[test]
+    fn long_acl_is_not_scanned_for_each_client() {
+        let (config, mut cache) = (AuthConfig::default(), AclVerdictCache::default());
+        let user = |number: u64| Id::new("digest", format!("{number}:hash"));
+        let network = |number: u64| Id::new("ip", format!("10.0.{number}.0/24"));
+        let entries = (0..200).flat_map(|number| [user(number), network(number)]);
+        let acl: Arc<[Acl]> = entries.map(|id| Acl { perms: Perms::READ, id }).collect();
+        for client in 0..400 {
+            let ids = [Id::new("ip", "127.0.0.1"), user(client)];
+            assert_eq!(cache.permits(&config, &acl, Some(client), &ids, Perms::READ), client < 200);
+        }
+        assert!(cache.cost() < 40 * check_cost(&acl, &[]));
     }
 }

@@ -7,10 +7,11 @@ use super::WebConsoleState;
 use super::error::ConsoleError;
 use super::logins::ConsoleLoginSession;
 use super::params::{ConsoleRequestParams, MAX_PATH_BYTES};
+use crate::nonpoison::Mutex;
 use crate::server::ServerContext;
 use crate::server::admin::request::HttpRequest;
 use crate::server::config::exposure;
-use crate::state::auth;
+use crate::state::auth::{self, AclVerdictCache};
 use crate::state::tree::NodeRef;
 use crate::wire::{Acl, Id, Perms, path};
 
@@ -40,6 +41,8 @@ pub(super) struct ConsoleRequest {
     pub(super) is_https: bool,
     /// Current time in milliseconds since the Unix epoch.
     pub(super) now_ms: i64,
+    /// The results of the checks of long ACLs, because a list checks every ancestor of every path.
+    verdicts: Mutex<AclVerdictCache>,
 }
 
 impl ConsoleRequest {
@@ -64,6 +67,7 @@ impl ConsoleRequest {
             remote: peer.address,
             certificate_ids: peer.ids.clone(),
             now_ms: now.wall_ms,
+            verdicts: Mutex::default(),
         }
     }
 
@@ -133,7 +137,8 @@ impl ConsoleRequest {
     pub(super) fn read<T>(&self, path: &str, f: impl FnOnce(NodeRef<'_>) -> T) -> Result<T, ConsoleError> {
         let tree = self.context.shared.tree();
         let node = tree.node(path).ok_or_else(|| ConsoleError::NotFound(format!("znode {path}")))?;
-        if self.permits(node.acl(), Perms::READ) { Ok(f(node)) } else { Err(ConsoleError::Unreadable(path.to_owned())) }
+        let is_readable = self.verdicts.lock().permits(&self.context.auth, node.acl(), None, &self.ids, Perms::READ);
+        if is_readable { Ok(f(node)) } else { Err(ConsoleError::Unreadable(path.to_owned())) }
     }
 
     /// Returns true if a list may show `path`. The path must be at or below `top`, and within the length and depth
