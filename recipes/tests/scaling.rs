@@ -1,9 +1,11 @@
 //! Tests that the cost of one event does not grow with the size of a recipe. They count requests, callbacks and copies.
 
 use std::assert_matches;
+use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::Poll;
 
 use crate::support::task_cluster::MasterWorkerFixture;
 use crate::support::{
@@ -20,7 +22,9 @@ use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::topic::{TopicRetentionPolicy, TopicStartPosition};
-use menagerie_recipes::{Cache, Election, Group, Lock, OptimisticTxnRunner, Queue, Semaphore, Topic, TwoPhaseCommit};
+use menagerie_recipes::{
+    Cache, Election, Error, Group, Lock, OptimisticTxnRunner, Queue, RwLock, Semaphore, Topic, TwoPhaseCommit,
+};
 
 const SIZE: usize = 200;
 const EVENTS: usize = 20;
@@ -264,7 +268,7 @@ async fn assert_is_empty_reads_one_page(
     client: &Client,
     proxy: &FaultProxy,
     prefix: &str,
-    is_empty: impl AsyncFn() -> Result<bool, menagerie_recipes::Error>,
+    is_empty: impl AsyncFn() -> Result<bool, Error>,
 ) -> TestResult {
     let mut costs = Vec::new();
     for _ in 0..3 {
@@ -444,5 +448,53 @@ async fn put_with_a_lost_reply_does_not_list_the_queue() -> TestResult {
     let before = listings(&proxy);
     with_fault(&proxy, ProxyFault::BeforeReply(OpCode::Multi), || queue.put(&1)).await??;
     assert_eq!(listings(&proxy), before);
+    Ok(())
+}
+
+/// Runs `operation` on a busy wait queue, whose holder leaves after each of the operation's round trips. `marker` is
+/// the part of a contender's name that identifies the recipe.
+async fn during_handovers<T>(
+    client: &Client,
+    path: &str,
+    marker: &str,
+    operation: impl Future<Output = Result<T, Error>>,
+) -> TestResult<T> {
+    let (mut operation, mut queue) = (pin!(operation), VecDeque::new());
+    for number in 0..200 {
+        // Requests are served in order, so the operation's replies have arrived once this one has.
+        let name = format!("{path}/_c_00000000-0000-0000-0000-{number:012}-{marker}");
+        queue.push_back(client.create(&name, "", CreateMode::EphemeralSequential).await?.path);
+        if let Some(holder) = (queue.len() > 8).then(|| queue.pop_front()).flatten() {
+            client.delete(&holder, -1).await?;
+            if let Poll::Ready(result) = futures_util::poll!(&mut operation) {
+                return Ok(result?);
+            }
+        }
+    }
+    Err(format!("the handovers at {path} starved the operation").into())
+}
+
+/// Regression test: `request_revoke` asked the next holder for as long as each one released before the request arrived.
+#[tokio::test]
+async fn revocation_request_returns_on_a_busy_lock() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let [lock_path, rw_path] = create_znodes(&service, ["lock", "rw"]).await?;
+    let (lock, rw_lock) = (Lock::at(&lock_path).on(&client), RwLock::at(&rw_path).on(&client));
+    assert!(during_handovers(&client, &lock_path, "lock-", lock.request_revoke("")).await?.is_some());
+    assert_eq!(during_handovers(&client, &rw_path, "__WRIT__", rw_lock.request_revoke("")).await?.len(), 1);
+    Ok(())
+}
+
+/// Regression test: an observer reported no leader for as long as every term was shorter than its round trip.
+#[tokio::test]
+async fn observer_finds_a_leader_whose_term_is_short() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = create_znode(&service, "election").await?;
+    let election = Election::at(&path).on(&client);
+    let mut leaders = during_handovers(&client, &path, "latch-", election.observe()).await?;
+    assert!(leaders.now().is_some());
+    client.delete(&election.candidates().await?[0].path, -1).await?;
+    let last = election.candidates().await?[0].token;
+    while soon("the leader changes", leaders.next()).await?.flatten().ok_or("no leader")?.epoch != last {}
     Ok(())
 }

@@ -206,6 +206,9 @@ impl ElectionHandle {
     /// [`ElectionRunBuilder::revoke_after`]. The request does not overwrite the leader's id. Works only for candidates
     /// that use [`ElectionNamingScheme::Latch`].
     ///
+    /// If the leader resigns before the request arrives, its successor is asked. After three such attempts, this
+    /// returns the last leader, which has resigned without a request.
+    ///
     /// # Cancel safety
     /// If the future is dropped, the request may or may not have been made.
     pub async fn request_revoke(&self, reason: &str) -> Result<Option<ContenderInfo>, Error> {

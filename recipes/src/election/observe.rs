@@ -20,6 +20,7 @@ use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::guard::revocation_request;
 use crate::reliable_write::protected::LockNaming;
+use crate::wait_queue::contenders::list_until;
 use crate::wait_queue::queue::{contenders, sorted_contenders};
 use crate::watch::state_watcher::{WatchedStateSource, ZnodeDerivedValueWatcher};
 
@@ -145,6 +146,14 @@ impl WatchedStateSource for CurrentLeaderReader {
                 self.watches = watches;
                 return Ok(leader);
             }
+            if attempts > MAX_CACHED_ATTEMPTS
+                && let Some(leader) = self.read_unwatched().await?
+            {
+                // Without watches, `changed` resolves at once.
+                self.watches.clear();
+                self.candidates.clear();
+                return Ok(Some(leader));
+            }
         }
     }
 
@@ -192,6 +201,21 @@ impl CurrentLeaderReader {
             proclamation: proclamation::decode(&proclamation, epoch),
         };
         Ok(Some((vec![proclamation_watch, watch], Some(leader))))
+    }
+
+    /// Finds the leader even if each term is shorter than a round trip. The candidates are read in one pipeline, so the
+    /// first that still exists is the leader at the time of its read.
+    async fn read_unwatched(&self) -> Result<Option<LeaderInfo>, Error> {
+        let found = list_until(&self.client, &self.path, &self.naming, &|_, _| true).await?;
+        let Some(first) = found.into_iter().next() else { return Ok(None) };
+        let directory = if_exists(|| self.client.get_data(&self.path)).await?;
+        Ok(Some(LeaderInfo {
+            id: String::from_utf8_lossy(&first.payload).into_owned(),
+            epoch: first.token,
+            session: first.session,
+            since: first.since,
+            proclamation: directory.and_then(|(data, _)| proclamation::decode(&data, first.token)),
+        }))
     }
 
     async fn watch_missing_directory(&self) -> Result<LeaderReadAttempt, Error> {

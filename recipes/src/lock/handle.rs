@@ -207,6 +207,9 @@ impl LockHandle {
     /// The holder receives the request through [`HeldResource::revocation`](crate::HeldResource::revocation), and may
     /// ignore it unless it set [`LockBuilder::revoke_after`]. The request overwrites the holder's payload.
     ///
+    /// If the holder releases before the request arrives, its successor is asked. After three such attempts, this
+    /// returns the last holder, which has released without a request.
+    ///
     /// With an empty `reason`, the request is identical to that of Curator's `Revoker`, so Curator holders recognize
     /// it. Only this crate recognizes a request with a reason.
     pub async fn request_revoke(&self, reason: &str) -> Result<Option<ContenderInfo>, Error> {

@@ -113,6 +113,9 @@ impl RwLockHandle {
     /// not carry over an upgrade or downgrade, which replaces the holder's znode, but a grace period that has begun
     /// keeps running.
     ///
+    /// If the holders release before the request arrives, their successors are asked. After three such attempts, this
+    /// returns the last holders, which have released without a request.
+    ///
     /// With an empty `reason`, the request is identical to that of Curator's `Revoker`, so Curator holders recognize
     /// it. Only this crate recognizes a request with a reason.
     ///
@@ -122,15 +125,16 @@ impl RwLockHandle {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         // Sync first: a lagging server may not have seen the holder acquire through another server.
         until_answered(|| client.sync(&self.path)).await?;
-        loop {
-            let holders = self.read().list_contenders(true).await?;
+        let mut holders = Vec::new();
+        for _ in 0..revocation::MAX_REVOCATION_ATTEMPTS {
+            holders = self.read().list_contenders(true).await?;
             if holders.is_empty() {
-                return Ok(holders);
+                break;
             }
             let mut notified = Vec::with_capacity(holders.len());
-            for holder in holders {
+            for holder in &holders {
                 if revocation::request(&client, &holder.contender, RevocationPayloadMode::Replace, reason).await? {
-                    notified.push(holder);
+                    notified.push(holder.clone());
                 }
             }
             if !notified.is_empty() {
@@ -138,5 +142,6 @@ impl RwLockHandle {
             }
             // All listed holders have released the lock in the meantime. Ask the new holders.
         }
+        Ok(holders)
     }
 }

@@ -10,6 +10,10 @@ use crate::guard::owner::DurableLockOwnerHeader;
 use crate::guard::revocation_request::RevocationPayloadMode;
 use crate::reliable_write::protected::ContenderNamingScheme;
 
+/// How many times a requester lists the holders, if they release before its request arrives. On a busy lock with short
+/// holds, every request may be too late.
+pub(crate) const MAX_REVOCATION_ATTEMPTS: usize = 3;
+
 /// Writes a revocation request to the znode of `holder`. Returns `false` if the znode was gone before any attempt could
 /// have been applied.
 pub(crate) async fn request(
@@ -36,7 +40,7 @@ pub(crate) async fn request(
 }
 
 /// Writes a revocation request to the first contender in the queue. Returns that contender, or `None` if the queue is
-/// empty.
+/// empty. In the last of [`MAX_REVOCATION_ATTEMPTS`], the contender may have left without receiving the request.
 pub(crate) async fn request_first(
     client: &Client,
     directory: &str,
@@ -47,8 +51,13 @@ pub(crate) async fn request_first(
     // Sync first: a lagging server may not have seen the holder acquire through another server.
     until_answered(|| client.sync(directory)).await?;
     let list_first = || list_until(client, directory, naming, &|_, _| true);
+    let mut missed = 0;
     while let Some(holder) = list_first().await?.into_iter().next() {
         if !request(client, &holder, format, reason).await? {
+            missed += 1;
+            if missed == MAX_REVOCATION_ATTEMPTS {
+                return Ok(Some(holder));
+            }
             // The holder released in the meantime. Ask the next one.
             continue;
         }
