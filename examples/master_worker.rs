@@ -205,7 +205,7 @@ impl DemoEventReporter {
 /// The servers, masters and workers of the demo.
 struct MasterWorkerDemo {
     ensemble: Ensemble,
-    processes: BTreeMap<&'static str, MasterOrWorkerRuntime>,
+    processes: BTreeMap<&'static str, CrashableMasterOrWorker>,
     report: Arc<DemoEventReporter>,
 }
 
@@ -218,13 +218,17 @@ impl MasterWorkerDemo {
         let mut processes = BTreeMap::new();
         for name in ["master1", "master2"] {
             let report = Arc::clone(&report);
-            processes
-                .insert(name, MasterOrWorkerRuntime::start(&hosts, move |client| master(client, name, report).run())?);
+            processes.insert(
+                name,
+                CrashableMasterOrWorker::start(&hosts, move |client| master(client, name, report).run())?,
+            );
         }
         for name in WORKERS {
             let report = Arc::clone(&report);
-            processes
-                .insert(name, MasterOrWorkerRuntime::start(&hosts, move |client| worker(client, name, report).run())?);
+            processes.insert(
+                name,
+                CrashableMasterOrWorker::start(&hosts, move |client| worker(client, name, report).run())?,
+            );
         }
         Ok(MasterWorkerDemo { ensemble, processes, report })
     }
@@ -249,9 +253,9 @@ impl MasterWorkerDemo {
 }
 
 /// A master or worker on its own runtime. Dropping it breaks the connection without closing the session, like a crash.
-struct MasterOrWorkerRuntime(Option<Runtime>);
+struct CrashableMasterOrWorker(Option<Runtime>);
 
-impl MasterOrWorkerRuntime {
+impl CrashableMasterOrWorker {
     /// Connects a new client and runs `role` with it.
     fn start<F>(hosts: &str, role: impl FnOnce(&Client) -> F + Send + 'static) -> Result<Self>
     where
@@ -271,11 +275,11 @@ impl MasterOrWorkerRuntime {
             let Err(error) = role(&client).await;
             eprintln!("a master or worker has stopped: {error}");
         });
-        Ok(MasterOrWorkerRuntime(Some(runtime)))
+        Ok(CrashableMasterOrWorker(Some(runtime)))
     }
 }
 
-impl Drop for MasterOrWorkerRuntime {
+impl Drop for CrashableMasterOrWorker {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use menagerie::shell::{Shell, ShellOutputMode};
+use menagerie::shell::{Shell, ShellOutputDestination};
 use menagerie_book::Result;
 use menagerie_core::server::{Server, ServerConfig, ZabRole};
 
@@ -54,7 +54,7 @@ impl LoopbackHosts {
 
     async fn shell(&self) -> Result<Shell> {
         let options = shell_options(&format!("{}.1:2181", self.net));
-        let shell = Shell::open(options, Arc::new(|_| ()), ShellOutputMode::Raw)?;
+        let shell = Shell::open(options, Arc::new(|_| ()), ShellOutputDestination::Raw)?;
         let mut states = shell.client().states();
         states.wait_for(menagerie_core::client::SessionState::is_connected).await;
         Ok(shell)

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use menagerie::shell::{Shell, ShellOptions, ShellOutputMode};
+use menagerie::shell::{Shell, ShellOptions, ShellOutputDestination};
 use menagerie_book::Result;
 use menagerie_core::embedded::{Ensemble, Server};
 use menagerie_core::four_letter;
@@ -90,7 +90,7 @@ async fn every_command_of_the_shell_is_on_its_page() -> Result {
     let listed: BTreeSet<&str> = cells.iter().flat_map(|cell| code_spans(cell)).filter_map(first_word).collect();
 
     let options = ShellOptions { waitforconnection: false, ..shell_options("127.0.0.1:1") };
-    let mut shell = Shell::open(options, Arc::new(|_| {}), ShellOutputMode::Raw)?;
+    let mut shell = Shell::open(options, Arc::new(|_| {}), ShellOutputDestination::Raw)?;
     let mut help = Vec::new();
     shell.run_line("help", &mut help).await?;
     let help = String::from_utf8(help)?;

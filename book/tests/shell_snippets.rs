@@ -9,7 +9,7 @@ use std::fs;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use menagerie::shell::{PasswordLoginOptions, Shell, ShellControlFlow, ShellOptions, ShellOutputMode};
+use menagerie::shell::{PasswordLoginOptions, Shell, ShellControlFlow, ShellOptions, ShellOutputDestination};
 use menagerie_book::Result;
 use menagerie_core::client::SessionState;
 use menagerie_core::embedded::Server;
@@ -170,7 +170,7 @@ impl TestShell {
             })
         };
         // The book shows the output that scripts get. Session state changes are printed only in interactive use.
-        let shell = Shell::open(options, printer, ShellOutputMode::Raw)?;
+        let shell = Shell::open(options, printer, ShellOutputDestination::Raw)?;
         let mut states = shell.client().states();
         states.wait_for(SessionState::is_connected).await;
         Ok(Self { shell, async_output })

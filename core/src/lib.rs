@@ -112,6 +112,7 @@ pub mod zab;
 pub mod nonpoison {
     use std::sync::{self, MutexGuard, PoisonError, RwLockReadGuard, RwLockWriteGuard};
 
+    /// A [`std::sync::Mutex`] that ignores poisoning.
     #[derive(Debug, Default)]
     pub struct Mutex<T>(sync::Mutex<T>);
 
@@ -133,6 +134,7 @@ pub mod nonpoison {
         }
     }
 
+    /// A [`std::sync::RwLock`] that ignores poisoning.
     #[derive(Debug, Default)]
     pub struct RwLock<T>(sync::RwLock<T>);
 

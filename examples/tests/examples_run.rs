@@ -6,7 +6,7 @@ mod child_process;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputMode};
+use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputDestination};
 use menagerie_core::embedded::Server;
 
 use child_process::{ChildProcess, TEST_TIMEOUT, server};
@@ -197,7 +197,7 @@ async fn run_shell_command(hosts: &str, command: &str) -> Option<String> {
         jaas: None,
         command: Vec::new(),
     };
-    let mut shell = Shell::open(options, std::sync::Arc::new(|_event| {}), ShellOutputMode::Raw).unwrap();
+    let mut shell = Shell::open(options, std::sync::Arc::new(|_event| {}), ShellOutputDestination::Raw).unwrap();
     let mut out = Vec::new();
     let outcome = shell.run_line(command, &mut out).await;
     shell.close().await;

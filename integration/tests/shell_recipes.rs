@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputMode};
+use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputDestination};
 use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::election::Election;
 use menagerie_recipes::queue::{Queue, QueueLayout};
@@ -26,7 +26,7 @@ async fn run_recipes_command(service: &TestService, path: &str) -> TestResult<Ve
         json: false,
         command: Vec::new(),
     };
-    let mut shell = Shell::open(options, Arc::new(|_event| {}), ShellOutputMode::Raw)?;
+    let mut shell = Shell::open(options, Arc::new(|_event| {}), ShellOutputDestination::Raw)?;
     let mut out = Vec::new();
     let outcome = shell.run_line(&format!("recipes {path}"), &mut out).await;
     shell.close().await;

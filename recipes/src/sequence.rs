@@ -60,7 +60,7 @@ pub struct Sequence(());
 
 impl Sequence {
     /// Generates the next name in the sequence at `path`. Returns a builder: set any options, then await it.
-    pub fn next(path: impl Into<String>) -> SequentialNameBuilder {
+    pub fn next(path: impl Into<String>) -> SequenceNameBuilder {
         Sequence::at(path).next()
     }
 
@@ -89,8 +89,8 @@ impl SequenceHandle {
     on_client!(client);
 
     /// Generates the next name. Returns a builder: set any options, then await it.
-    pub fn next(&self) -> SequentialNameBuilder {
-        SequentialNameBuilder { client: self.client.clone(), path: self.path.clone(), prefix: String::new() }
+    pub fn next(&self) -> SequenceNameBuilder {
+        SequenceNameBuilder { client: self.client.clone(), path: self.path.clone(), prefix: String::new() }
     }
 }
 
@@ -135,13 +135,13 @@ impl fmt::Display for GeneratedSequenceName {
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "no name is generated until this is awaited"]
-pub struct SequentialNameBuilder {
+pub struct SequenceNameBuilder {
     client: Option<Client>,
     path: String,
     prefix: String,
 }
 
-impl SequentialNameBuilder {
+impl SequenceNameBuilder {
     on_client!(client);
 
     /// Sets the text that precedes the number. Empty by default.
@@ -180,7 +180,7 @@ impl SequentialNameBuilder {
     }
 }
 
-impl IntoFuture for SequentialNameBuilder {
+impl IntoFuture for SequenceNameBuilder {
     type Output = Result<GeneratedSequenceName, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 

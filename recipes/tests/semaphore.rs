@@ -479,8 +479,8 @@ async fn resize_with_a_lost_reply_does_not_undo_a_later_resize() -> TestResult {
 /// the same session and had joined the queue before the permit was granted.
 #[tokio::test]
 async fn holder_is_not_shown_as_waiting_when_its_session_also_waits() -> TestResult {
-    struct Znodes(Client);
-    impl RecipeScanZnodeSource for Znodes {
+    struct ClientZnodeSource(Client);
+    impl RecipeScanZnodeSource for ClientZnodeSource {
         type Error = client::Error;
 
         async fn children(&self, path: &str) -> Result<Vec<String>, client::Error> {
@@ -502,7 +502,7 @@ async fn holder_is_not_shown_as_waiting_when_its_session_also_waits() -> TestRes
     pool.resize(1).await?;
     let (first, _second) = (pool.acquire().enqueue().await?, pool.acquire().enqueue().await?);
     let _permit = first.wait().await?;
-    let scanner = RecipeScanner { znodes: &Znodes(client), max_entries: 10, now_ms: 0 };
+    let scanner = RecipeScanner { znodes: &ClientZnodeSource(client), max_entries: 10, now_ms: 0 };
     let entries = scanner.scan(&path).await?.ok_or("the semaphore should be detected")?.entries;
     assert_eq!(entries.iter().map(|entry| entry.role.name()).collect::<Vec<_>>(), ["holds", "waits"]);
     Ok(())

@@ -113,7 +113,7 @@ pub(crate) async fn status(options: &StatusCliOptions) -> u8 {
 /// and writes, and 1 otherwise. Uses only `srvr`, which every ZooKeeper server answers without a session.
 pub(crate) async fn health(options: &HealthCheckCliOptions) -> u8 {
     let attempt = async |timeout: Duration| check_health(&options.servers.client()?.0, timeout).await;
-    let passes = |results: &HealthResults| results.iter().all(Result::is_ok);
+    let passes = |results: &HealthCommandOutput| results.iter().all(Result::is_ok);
     match options.limits.retry(attempt, |result| result.as_ref().is_ok_and(passes)).await {
         Ok(results) => {
             for result in &results {
@@ -136,9 +136,9 @@ pub(crate) async fn health(options: &HealthCheckCliOptions) -> u8 {
 
 /// The output of `menagerie health`, one line per server: `Ok` for a healthy server, and `Err` with the reason
 /// otherwise.
-type HealthResults = Vec<Result<String, String>>;
+type HealthCommandOutput = Vec<Result<String, String>>;
 
-async fn check_health(servers: &ClientBuilder, timeout: Duration) -> Result<HealthResults, Box<dyn Error>> {
+async fn check_health(servers: &ClientBuilder, timeout: Duration) -> Result<HealthCommandOutput, Box<dyn Error>> {
     let results = servers.query_srvr(timeout).await?.into_iter().map(|(server, answer)| {
         match SrvrSummary::parse(answer).map_err(|failure| failure.to_string()).and_then(SrvrSummary::check_writable) {
             Ok(summary) => Ok(format!("{server}: healthy, {}", summary.mode)),

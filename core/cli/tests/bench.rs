@@ -32,11 +32,11 @@ fn json_report(output: &Output) -> Value {
 const TEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A `menagerie bench` process running in the background.
-struct BenchProcess(Child);
+struct BenchCommandProcess(Child);
 
-impl BenchProcess {
+impl BenchCommandProcess {
     fn start(connect: &str, args: &str) -> Self {
-        BenchProcess(bench(connect, args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
+        BenchCommandProcess(bench(connect, args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap())
     }
 
     /// Sends SIGINT, like Ctrl-C.
@@ -152,7 +152,8 @@ async fn every_workload_reports_and_cleans_up_after_an_interrupt() {
     ];
     for workload in loads {
         let args = "--connections 2 --seconds 3600 --warmup 0 --json";
-        let running = BenchProcess::start(&server.connect_string(), &format!("{workload} {args} --server-pid {pid}"));
+        let running =
+            BenchCommandProcess::start(&server.connect_string(), &format!("{workload} {args} --server-pid {pid}"));
         wait_for_packets(&server, 500).await;
         let output = running.stop().await;
         assert!(output.status.success(), "{workload}: {output:?}");
@@ -195,11 +196,11 @@ async fn a_stall_counts_for_every_request_that_was_due() {
     let server = scripted::ScriptedServer::start().await;
     let hosts = server.listener.local_addr().unwrap().to_string();
     let args = "get --connections 1 --depth 1 --keys 1 --rate 1000 --seconds 3600 --warmup 0 --json";
-    let running = BenchProcess::start(&hosts, args);
+    let running = BenchCommandProcess::start(&hosts, args);
     let _connections = accept_get_workload(&server).await;
     // Stall for long enough that more than 1,000 requests become due.
     tokio::time::sleep(Duration::from_millis(1500)).await;
-    let output = running.wait_for_exit(BenchProcess::interrupt).await;
+    let output = running.wait_for_exit(BenchCommandProcess::interrupt).await;
     let report = json_report(&output);
     assert_eq!((&report["operations"], &report["rate"]), (&0.into(), &1000.into()));
     assert!(report["late"].as_u64().unwrap() > 1000, "{report}");
@@ -232,7 +233,7 @@ async fn failed_requests_are_counted_and_set_the_exit_code() {
     let server = Server::start().await.unwrap();
     let client = Client::connect(server.connect_string()).await.unwrap();
     let args = "get --connections 1 --depth 1 --keys 1 --seconds 3600 --warmup 0 --json";
-    let running = BenchProcess::start(&server.connect_string(), args);
+    let running = BenchCommandProcess::start(&server.connect_string(), args);
     wait_for_packets(&server, 500).await;
     // Delete the benchmark's only key while it is running.
     loop {
@@ -259,7 +260,7 @@ async fn interrupt_during_setup_cleans_up() {
     let setups = ["get --keys 50000000".to_owned(), format!("--znodes 50000000 --server-pid {pid}")];
     for args in setups {
         let client = Client::connect(server.connect_string()).await.unwrap();
-        let running = BenchProcess::start(&server.connect_string(), &args);
+        let running = BenchCommandProcess::start(&server.connect_string(), &args);
         wait_for_bench_znodes(&client).await;
         let output = running.stop().await;
         assert_eq!(output.status.code(), Some(130), "{output:?}");
@@ -275,7 +276,7 @@ async fn repeated_sighup_cleans_up() {
     let _hangups = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup()).unwrap();
     let server = Server::start().await.unwrap();
     let client = Client::connect(server.connect_string()).await.unwrap();
-    let running = BenchProcess::start(&server.connect_string(), "get --keys 50000000");
+    let running = BenchCommandProcess::start(&server.connect_string(), "get --keys 50000000");
     wait_for_bench_znodes(&client).await;
     let output = running.wait_for_exit(|process| send_signal(&process.0, Signal::HUP)).await;
     assert_eq!(output.status.code(), Some(130), "{output:?}");
@@ -288,7 +289,7 @@ async fn an_interrupt_during_the_warm_up_reports_nothing() {
     let server = Server::start().await.unwrap();
     for workload in ["get --keys 3", "create"] {
         let args = format!("{workload} --connections 1 --depth 1 --warmup 3600");
-        let running = BenchProcess::start(&server.connect_string(), &args);
+        let running = BenchCommandProcess::start(&server.connect_string(), &args);
         wait_for_packets(&server, 500).await;
         let output = running.stop().await;
         assert_eq!((output.status.code(), output.stdout.as_slice()), (Some(130), &b""[..]), "{output:?}");
@@ -300,7 +301,7 @@ async fn an_interrupt_during_the_warm_up_reports_nothing() {
 async fn interrupt_while_connecting_exits() {
     // This listener accepts connections but never responds.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let running = BenchProcess::start(&silent.local_addr().unwrap().to_string(), "get");
+    let running = BenchCommandProcess::start(&silent.local_addr().unwrap().to_string(), "get");
     let (_connection, _) = tokio::task::spawn_blocking(move || silent.accept().unwrap()).await.unwrap();
     let output = running.stop().await;
     assert_eq!(output.status.code(), Some(130), "{output:?}");
@@ -313,14 +314,14 @@ async fn second_interrupt_stops_waiting_for_a_stopped_server() {
     let hosts = format!("127.0.0.1:{}", port::free().unwrap());
     let server = scripted::ScriptedServer { listener: tokio::net::TcpListener::bind(&hosts).await.unwrap() };
     let args = "get --connections 1 --depth 1 --keys 1 --seconds 3600 --warmup 0 --json";
-    let running = BenchProcess::start(&hosts, args);
+    let running = BenchCommandProcess::start(&hosts, args);
     let connections = accept_get_workload(&server).await;
     drop(server);
     // Until the benchmark detects the disconnect, its cleanup would fail with a connection loss instead of waiting.
     for connection in connections {
         connection.disconnect().await;
     }
-    let output = running.wait_for_exit(BenchProcess::interrupt).await;
+    let output = running.wait_for_exit(BenchCommandProcess::interrupt).await;
     let code = output.status.code();
     // Exit code 0 means that the interrupt ended the measurement before any operation failed.
     assert_matches!(code, Some(0 | 1 | 3 | 130), "{output:?}");
@@ -339,7 +340,7 @@ async fn second_interrupt_stops_closing_sessions() {
     for is_watch in [false, true] {
         let server = scripted::ScriptedServer::start().await;
         let args = if is_watch { "watch --connections 1 --warmup 3600" } else { "--znodes 1 --connections 1" };
-        let running = BenchProcess::start(&server.listener.local_addr().unwrap().to_string(), args);
+        let running = BenchCommandProcess::start(&server.listener.local_addr().unwrap().to_string(), args);
         let mut preparing = accept_setup(&server, if is_watch { &["/bench", "/bench/k0"] } else { &["/bench"] }).await;
         let (mut working, _) = server.accept_session().await;
         let first = working.request().await;
@@ -348,7 +349,7 @@ async fn second_interrupt_stops_closing_sessions() {
             preparing.expect(OpCode::SetData).await;
         }
         let began = tokio::time::Instant::now();
-        let output = running.wait_for_exit(BenchProcess::interrupt).await;
+        let output = running.wait_for_exit(BenchCommandProcess::interrupt).await;
         assert!(began.elapsed() < CLEANUP_STALL_TIMEOUT, "{args}: {output:?}");
         assert_eq!(output.status.code(), Some(130), "{args}: {output:?}");
     }
@@ -394,7 +395,7 @@ async fn interrupt_while_opening_sessions_closes_them() {
     let modes = modes.map(|(args, paths)| (format!("{args} --connections 2"), paths));
     for (args, paths) in [("--sessions 2".to_owned(), &[][..])].into_iter().chain(modes) {
         let server = scripted::ScriptedServer::start().await;
-        let running = BenchProcess::start(&server.address().to_string(), &args);
+        let running = BenchCommandProcess::start(&server.address().to_string(), &args);
         let preparing = accept_setup(&server, paths).await;
         let mut sessions = vec![server.accept_session().await.0];
         if args.starts_with("watch") {
@@ -422,7 +423,7 @@ async fn failure_to_open_a_session_closes_the_others() {
     let hosts = format!("127.0.0.1:{}", port::free().unwrap());
     let server = scripted::ScriptedServer { listener: tokio::net::TcpListener::bind(&hosts).await.unwrap() };
     // The benchmark opens 64 sessions at a time, so only the last one is refused.
-    let running = BenchProcess::start(&hosts, "--sessions 65");
+    let running = BenchCommandProcess::start(&hosts, "--sessions 65");
     let (preparing, mut sessions) = (accept_setup(&server, &[]).await, Vec::new());
     while sessions.len() < 64 {
         sessions.push(server.accept().await.0);
@@ -440,7 +441,7 @@ async fn failure_to_open_a_session_closes_the_others() {
 async fn watchers_check_their_servers_after_the_measurement() {
     let server = scripted::ScriptedServer::start().await;
     let args = "watch --connections 1 --warmup 0 --seconds 1 --json";
-    let running = BenchProcess::start(&server.listener.local_addr().unwrap().to_string(), args);
+    let running = BenchCommandProcess::start(&server.listener.local_addr().unwrap().to_string(), args);
     let mut writer = accept_setup(&server, &["/bench", "/bench/k0"]).await;
     let (mut watcher, _) = server.accept_session().await;
     let answer_the_change = async {
@@ -460,7 +461,7 @@ async fn watchers_check_their_servers_after_the_measurement() {
         () = answer_the_change => {}
         () = fail_the_check => {}
     }
-    let output = running.wait_for_exit(BenchProcess::interrupt).await;
+    let output = running.wait_for_exit(BenchCommandProcess::interrupt).await;
     assert_eq!(json_report(&output)["errors"]["NOAUTH"], 1, "{output:?}");
 }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use menagerie::shell::{Shell, ShellOutputMode};
+use menagerie::shell::{Shell, ShellOutputDestination};
 use menagerie_core::embedded::Ensemble;
 
 use crate::program::{output_of, shell_options};
@@ -17,7 +17,7 @@ async fn run_lagging(seen: &[&str], missed: &[&str], command: &str, check: &str)
     let follower = ensemble.ids().into_iter().find(|id| *id != leader).unwrap();
     let [mut fast, mut slow] = [leader, follower].map(|id| {
         let options = shell_options(ensemble.address(id).unwrap().to_string());
-        Shell::open(options, Arc::new(|_| {}), ShellOutputMode::Raw).unwrap()
+        Shell::open(options, Arc::new(|_| {}), ShellOutputDestination::Raw).unwrap()
     });
     for line in seen {
         slow.run_line(line, &mut Vec::new()).await.unwrap();

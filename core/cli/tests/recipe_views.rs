@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use menagerie::shell::{Shell, ShellOutputMode};
+use menagerie::shell::{Shell, ShellOutputDestination};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{Acl, CreateMode, Perms};
@@ -24,7 +24,7 @@ impl ShellFixture {
         let server = Server::start().await.unwrap();
         let client = Client::connect(server.connect_string()).await.unwrap();
         let options = shell_options(server.connect_string());
-        let shell = Shell::open(options, Arc::new(|_| {}), ShellOutputMode::Raw).unwrap();
+        let shell = Shell::open(options, Arc::new(|_| {}), ShellOutputDestination::Raw).unwrap();
         ShellFixture { server, client, shell }
     }
 

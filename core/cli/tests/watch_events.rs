@@ -4,7 +4,7 @@
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use menagerie::shell::{Shell, ShellOutputMode};
+use menagerie::shell::{Shell, ShellOutputDestination};
 use menagerie_core::embedded::Server;
 
 use crate::program::shell_options;
@@ -20,7 +20,7 @@ async fn events_of_a_command_are_printed_before_the_next_command() {
         tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(20)));
         sender.send(text.split_once("type:").unwrap().1.trim_end().to_owned()).unwrap();
     };
-    let mut shell = Shell::open(options, Arc::new(slow_printer), ShellOutputMode::Raw).unwrap();
+    let mut shell = Shell::open(options, Arc::new(slow_printer), ShellOutputDestination::Raw).unwrap();
     let script: &[(&str, &[&str])] = &[
         ("create /a", &[]),
         ("ls -w /a", &[]),

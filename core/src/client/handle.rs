@@ -12,7 +12,7 @@ use super::error::ClientErrorCause;
 use super::net::connect_string;
 use super::net::connector::ServerConnector;
 use super::session::request::{
-    SessionCommand, SessionControlRequestKind, UnsentRequest, WatchId, WatchKind, WatchRegistration,
+    ClientControlRequestKind, SessionCommand, UnsentRequest, WatchId, WatchKind, WatchRegistration,
 };
 use super::session::rewatch;
 use super::task::chain::CrossSessionClientState;
@@ -435,7 +435,7 @@ impl Client {
 pub(super) struct UnencodedClientRequest<'a, R> {
     pub(super) op: OpCode,
     pub(super) write: bool,
-    pub(super) special: Option<SessionControlRequestKind>,
+    pub(super) special: Option<ClientControlRequestKind>,
     /// The path as the application passed it.
     pub(super) path: &'a str,
     pub(super) record: R,

@@ -236,11 +236,11 @@ pub struct TrafficRankings {
     /// The traffic of all clients, including the ones that are not listed.
     pub total: TrafficRates,
     /// The heaviest sessions.
-    pub clients: Vec<SessionTrafficReport>,
+    pub clients: Vec<SessionTrafficEntry>,
     /// The heaviest identities.
-    pub identities: Vec<IdentityTrafficReport>,
+    pub identities: Vec<IdentityTrafficEntry>,
     /// The heaviest paths. A request counts for only one entry, so entries can be added up.
-    pub paths: Vec<PathTrafficReport>,
+    pub paths: Vec<PathTrafficEntry>,
 }
 
 /// Traffic per second. Above a few hundred requests per second, it is estimated from a random sample.
@@ -288,7 +288,7 @@ pub struct ActivityReportClientInfo {
 /// The traffic of one session.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct SessionTrafficReport {
+pub struct SessionTrafficEntry {
     /// The session's client.
     pub client: ActivityReportClientInfo,
     /// The session's requests, and the watch events that it received.
@@ -305,7 +305,7 @@ pub struct SessionTrafficReport {
 /// The traffic of all sessions with one identity.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct IdentityTrafficReport {
+pub struct IdentityTrafficEntry {
     /// The identity, as in [`ActivityReportClientInfo::identity`]. `None` if it is hidden.
     pub identity: Option<String>,
     /// The requests of the identity's sessions, and the watch events that they received.
@@ -317,7 +317,7 @@ pub struct IdentityTrafficReport {
     pub path: Option<String>,
 }
 
-impl IdentityTrafficReport {
+impl IdentityTrafficEntry {
     /// Adds up the entries of several members by identity, heaviest first. Hidden identities become one entry.
     pub fn merge<'a>(entries: impl Iterator<Item = &'a Self>) -> Vec<Self> {
         let mut entries: Vec<&Self> = entries.collect();
@@ -335,7 +335,7 @@ impl IdentityTrafficReport {
                 below.map(|part| weight(part)).sum::<f64>() > weight(&sum) / 2.0
             };
             let path = prefixes.filter(covers_most).max_by_key(|prefix| prefix.len()).map(str::to_owned);
-            IdentityTrafficReport { path, ..sum }
+            IdentityTrafficEntry { path, ..sum }
         });
         let mut merged: Vec<Self> = merged.collect();
         merged.sort_by(|a, b| weight(b).total_cmp(&weight(a)));
@@ -346,7 +346,7 @@ impl IdentityTrafficReport {
 /// The traffic of one znode, or of a subtree without the paths that have their own entry.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct PathTrafficReport {
+pub struct PathTrafficEntry {
     /// The path. A `multi` counts for the path of its first operation.
     pub path: String,
     /// Whether the entry includes descendants, because each of them has little traffic or is hidden from the caller.
@@ -463,9 +463,9 @@ mod tests {
         for (heaviest, expected) in [(15.0, "/app"), (25.0, "/app/a")] {
             let entries = [("/app/a", heaviest), ("/app/b", 10.0), ("/other", 10.0)].map(|(path, requests_per_s)| {
                 let rates = TrafficRates { requests_per_s, ..TrafficRates::default() };
-                IdentityTrafficReport { rates, path: Some(path.to_owned()), ..IdentityTrafficReport::default() }
+                IdentityTrafficEntry { rates, path: Some(path.to_owned()), ..IdentityTrafficEntry::default() }
             });
-            let merged = IdentityTrafficReport::merge(entries.iter());
+            let merged = IdentityTrafficEntry::merge(entries.iter());
             assert_eq!(merged.iter().map(|entry| entry.path.as_deref()).collect::<Vec<_>>(), [Some(expected)]);
         }
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::activity::{
-    ActivityReportClientInfo, ContendedLockStatus, MemberReport, SessionTrafficReport, TrafficRates, WATCH_EVENT_OP,
+    ActivityReportClientInfo, ContendedLockStatus, MemberReport, SessionTrafficEntry, TrafficRates, WATCH_EVENT_OP,
 };
 use super::split::CONFLICT_ADVICE;
 use super::text::duration;
@@ -435,7 +435,7 @@ fn watch_storms(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Di
 /// Reports the few clients that send far more requests than the rest. Many equally busy clients are normal load.
 fn busy_clients(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<DiagnosticFinding> {
     let total: f64 = reports.iter().map(|report| report.short.total.requests_per_s).sum();
-    let mut clients: Vec<&SessionTrafficReport> = reports.iter().flat_map(|report| &report.short.clients).collect();
+    let mut clients: Vec<&SessionTrafficEntry> = reports.iter().flat_map(|report| &report.short.clients).collect();
     clients.sort_by(|a, b| b.rates.requests_per_s.total_cmp(&a.rates.requests_per_s));
     let rate = |rank: usize| clients.get(rank).map_or(0.0, |client| client.rates.requests_per_s);
     // Take the largest group of outliers, so that a much busier client does not hide a polling one.
@@ -463,7 +463,7 @@ fn busy_clients(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Di
 
 /// Returns whether the client polls `znode`: it reads the znode itself, not its subtree, at least `MIN_POLL_RATE` times
 /// per second and at least ten times per write.
-fn is_polling(activity: &SessionTrafficReport, znode: &str, paths: &PathTrafficMap<'_>) -> bool {
+fn is_polling(activity: &SessionTrafficEntry, znode: &str, paths: &PathTrafficMap<'_>) -> bool {
     let reads = activity.rates.requests_per_s - activity.rates.writes_per_s;
     reads >= MIN_POLL_RATE.max(10.0 * writes_near(paths, znode))
         && activity.op != WATCH_EVENT_OP
@@ -535,7 +535,7 @@ fn milliseconds(ms: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::inspect::activity::{LatencyPercentiles, LearnerLag, PathTrafficReport};
+    use crate::inspect::activity::{LatencyPercentiles, LearnerLag, PathTrafficEntry};
 
     /// Returns the reports of an idle ensemble that member 3 leads.
     fn ensemble() -> [MemberReport; 3] {
@@ -574,8 +574,8 @@ mod tests {
         let op = if writes > reads { "setData" } else { "getData" }.to_owned();
         report.short.total += rates;
         let path = path.to_owned();
-        report.short.paths.push(PathTrafficReport { path: path.clone(), rates, ..PathTrafficReport::default() });
-        report.short.clients.push(SessionTrafficReport {
+        report.short.paths.push(PathTrafficEntry { path: path.clone(), rates, ..PathTrafficEntry::default() });
+        report.short.clients.push(SessionTrafficEntry {
             client: client(number),
             rates,
             multis_per_s: 0.0,

@@ -58,7 +58,7 @@ const READ_COST_PER_COST: usize = 2048;
 
 /// Whether a write may be dispatched now, or when to ask again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientWriteDispatchDecision {
+pub enum WriteFairnessDecision {
     /// Dispatch the write now.
     Now,
     /// Ask again after the next reply to a write of this connection.
@@ -104,24 +104,24 @@ impl InflightWriteCostBudget {
         session: i64,
         cost: u64,
         now_ms: u64,
-    ) -> ClientWriteDispatchDecision {
+    ) -> WriteFairnessDecision {
         if self.in_flight + cost <= WINDOW_COST {
-            return ClientWriteDispatchDecision::Now;
+            return WriteFairnessDecision::Now;
         }
         let state = load.lock();
         if cost >= HUGE_COST {
             return match state.pause_end_ms(session, now_ms) {
                 // An earlier write that is still in flight may add to this write's delay. Its actual cost is recorded
                 // only when it commits, so wait for its reply.
-                Some(_) if self.in_flight > 0 => ClientWriteDispatchDecision::AfterReply,
-                Some(end_ms) if end_ms > now_ms => ClientWriteDispatchDecision::At(end_ms),
-                _ => ClientWriteDispatchDecision::Now,
+                Some(_) if self.in_flight > 0 => WriteFairnessDecision::AfterReply,
+                Some(end_ms) if end_ms > now_ms => WriteFairnessDecision::At(end_ms),
+                _ => WriteFairnessDecision::Now,
             };
         }
         if self.in_flight == 0 || !state.has_light_writer(session, now_ms) || self.take_burst(cost) {
-            ClientWriteDispatchDecision::Now
+            WriteFairnessDecision::Now
         } else {
-            ClientWriteDispatchDecision::AfterReply
+            WriteFairnessDecision::AfterReply
         }
     }
 
@@ -267,7 +267,7 @@ impl SessionFairnessTrackerState {
 
 #[cfg(test)]
 mod tests {
-    use super::ClientWriteDispatchDecision::{AfterReply, At, Now};
+    use super::WriteFairnessDecision::{AfterReply, At, Now};
     use super::*;
 
     const POLITE: i64 = 1;

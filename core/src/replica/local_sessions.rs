@@ -21,7 +21,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::reply::{DeferredReply, LocalSessionReply, accept_response, close_reply};
+use super::reply::{DeferredReply, LocalResumeOrCloseReply, accept_response, close_reply};
 use super::request::{decode_body, null_as_empty};
 use super::{ConnId, Replica, ReplicaClientRequest, ReplicaOutput, SessionOwner, TxnOrigin};
 use crate::state::session::SessionTouchError;
@@ -96,7 +96,7 @@ impl Replica {
     ) {
         self.clients.local.open(session, u64::try_from(timeout_ms).unwrap_or(0), self.now.monotonic_ms);
         self.attach_session(conn, session, timeout_ms);
-        let reply = LocalSessionReply::Resume { conn, session, timeout_ms, read_only };
+        let reply = LocalResumeOrCloseReply::Resume { conn, session, timeout_ms, read_only };
         self.reply_in_order(session, DeferredReply::LocalSession(reply));
     }
 
@@ -115,7 +115,7 @@ impl Replica {
         }
         let reply = if op == OpCode::CloseSession {
             self.clients.local.set_closing(session);
-            DeferredReply::LocalSession(LocalSessionReply::Close { conn, session, xid })
+            DeferredReply::LocalSession(LocalResumeOrCloseReply::Close { conn, session, xid })
         } else if !creates_ephemeral(op, &request.body) {
             return false;
         } else if self.config.local_sessions_upgrading_enabled {
@@ -160,15 +160,15 @@ impl Replica {
     }
 
     /// Sends the response that resumes a local session, or ends the session and answers its `closeSession`.
-    pub(super) fn send_local_session_reply(&mut self, tree: &DataTree, reply: LocalSessionReply) {
+    pub(super) fn send_local_session_reply(&mut self, tree: &DataTree, reply: LocalResumeOrCloseReply) {
         match reply {
-            LocalSessionReply::Resume { conn, session, timeout_ms, read_only } => {
+            LocalResumeOrCloseReply::Resume { conn, session, timeout_ms, read_only } => {
                 if self.clients.connections.contains(conn) {
                     let password = self.shared.password_to_issue(tree, session);
                     self.accept_resume(conn, accept_response(password, session, timeout_ms, read_only));
                 }
             }
-            LocalSessionReply::Close { conn, session, xid } => {
+            LocalResumeOrCloseReply::Close { conn, session, xid } => {
                 if self.end_local_session(session) == Some(conn) {
                     let sink = self.shared.sink();
                     self.replies.buffer_for(conn, sink).extend_from_slice(&close_reply(xid, tree.last_zxid()));

@@ -31,14 +31,14 @@ pub(super) enum DeferredReply {
     /// A read, which is executed when its reply is due.
     Read(ReplicaClientRequest),
     /// The reply to resuming or closing a local session. A close takes effect when its reply is due.
-    LocalSession(LocalSessionReply),
+    LocalSession(LocalResumeOrCloseReply),
     /// Not a reply: unblocks a connection that resumed its session while a write was pending.
     UnblockConnection(ConnId),
 }
 
 /// The reply to resuming or closing a local session.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum LocalSessionReply {
+pub(super) enum LocalResumeOrCloseReply {
     Resume { conn: ConnId, session: i64, timeout_ms: i32, read_only: Option<bool> },
     Close { conn: ConnId, session: i64, xid: i32 },
 }

@@ -43,7 +43,7 @@ use crate::executor::ServerTaskExecutor;
 use context::ServerContext;
 use mailbox::EventLoopInput;
 use quorum::QuorumTransport;
-use start::StateKeptAcrossRestart;
+use start::MembershipKeptOnRestart;
 
 #[doc(hidden)]
 pub use config::directories::version_dir;
@@ -97,7 +97,7 @@ impl Server {
     /// # Panics
     /// Panics if called outside a tokio runtime.
     pub async fn start(config: ServerConfig) -> Result<Self, ServerError> {
-        start_boxed(config, StateKeptAcrossRestart::default()).await
+        start_boxed(config, MembershipKeptOnRestart::default()).await
     }
 
     /// Returns the client address, which a reconfiguration may change. A TLS-only server returns
@@ -230,7 +230,7 @@ impl std::fmt::Debug for Server {
 /// compile it again, together with the tasks that it spawns.
 fn start_boxed(
     config: ServerConfig,
-    kept: StateKeptAcrossRestart,
+    kept: MembershipKeptOnRestart,
 ) -> Pin<Box<dyn Future<Output = Result<Server, ServerError>> + Send>> {
     Box::pin(start::start(config, kept))
 }
@@ -256,7 +256,7 @@ pub async fn run(
 ) -> Result<(), ServerError> {
     capacity::descriptors::raise_soft_limit();
     let mut shutdown = std::pin::pin!(shutdown);
-    let mut kept = StateKeptAcrossRestart::default();
+    let mut kept = MembershipKeptOnRestart::default();
     loop {
         let server = tokio::select! {
             started = start_boxed(config.clone(), kept.clone()) => started?,

@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::config::directories::{disk, version_dir};
 use super::config::dynamic_config::DynamicConfigFiles;
 use super::config::exposure;
-use super::context::actions::SharedOperatorActionState;
+use super::context::actions::ServerOperatorActionState;
 use super::context::client_tls::ClientTlsAcceptor;
 use super::context::damage::{self, DataLossStatusPublisher};
 use super::context::registry::{ConnectionRegistry, ReplyAndWatchEventRouter};
@@ -22,7 +22,7 @@ use super::context::stored_membership;
 use super::context::throttle::{ConnectRequestThrottle, LargeRequestLimiter, WriteThrottle};
 use super::disk::dispatch::SharedDiskWriter;
 use super::disk::history::{LearnerLogReaders, TxnLogReadSettings};
-use super::disk::missing::MissingDataFileCheck;
+use super::disk::missing::MissingDataFileMonitor;
 use super::disk::queue::DiskTaskSender;
 use super::disk::reclaim::DiskSpaceReclaimer;
 use super::disk::recover::{RecoveredServerState, directories, recover, recover_options};
@@ -53,14 +53,14 @@ use crate::zab;
 
 /// State that a server keeps when it restarts itself, and that [`ServerConfig`] cannot express.
 #[derive(Clone, Debug, Default)]
-pub(super) struct StateKeptAcrossRestart {
+pub(super) struct MembershipKeptOnRestart {
     /// The client address from the latest reconfiguration. It differs from the bound address while a rebind fails.
     client_address: watch::Sender<Option<HostPort>>,
     /// This server's last entry in a member list. The active list omits a joining or removed server.
     pub(super) own_member: Option<ConfiguredMember>,
 }
 
-pub(super) async fn start(mut config: ServerConfig, kept: StateKeptAcrossRestart) -> Result<Server, ServerError> {
+pub(super) async fn start(mut config: ServerConfig, kept: MembershipKeptOnRestart) -> Result<Server, ServerError> {
     config.validate()?;
     config.auth.x509 |= config.tls.accepts_client_tls();
     for warning in &config.warnings {
@@ -104,7 +104,7 @@ pub(super) async fn start(mut config: ServerConfig, kept: StateKeptAcrossRestart
         None => None,
     };
     let resources =
-        ServerRuntimeHandles { executor, address, secure_address, tls, clock, metrics, events, event_receiver };
+        ServerStartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver };
     // `assemble` may write a snapshot, which blocks.
     let mut server = blocking(move || assemble(config, member, resources, recovered, peers, write_throttle)).await?;
     // Without a plaintext port, `address` returns the TLS port.
@@ -274,7 +274,7 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// The resources that startup creates independently of the recovered state.
-struct ServerRuntimeHandles {
+struct ServerStartupResources {
     executor: ServerTaskExecutor,
     address: Option<watch::Receiver<SocketAddr>>,
     secure_address: Option<SocketAddr>,
@@ -319,12 +319,12 @@ async fn open_quorum(
 fn assemble(
     config: ServerConfig,
     member: Option<ZabAndTransportSettings>,
-    resources: ServerRuntimeHandles,
+    resources: ServerStartupResources,
     recovered: RecoveredServerState,
     peers: Option<ZabNetworkDriver>,
     write_throttle: WriteThrottle,
 ) -> Result<Server, ServerError> {
-    let ServerRuntimeHandles { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
+    let ServerStartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
         resources;
     let (reporter, damage) = DataLossStatusPublisher::new(recovered.loss.clone());
     let (registry, failed) = (Arc::new(ConnectionRegistry::default()), CancellationToken::new());
@@ -376,7 +376,7 @@ fn assemble(
         write_throttle,
         large_requests: Arc::new(LargeRequestLimiter::new(&config.throttle)),
         connect_requests: ConnectRequestThrottle::new(config.throttle.connect_requests.clone()),
-        actions: SharedOperatorActionState::default(),
+        actions: ServerOperatorActionState::default(),
         trace_mask: AtomicI64::new(DEFAULT_TRACE_MASK),
         stop: CancellationToken::new(),
         tasks: TaskTracker::new(),
@@ -427,7 +427,7 @@ fn open_replica(
         reclaimer: DiskSpaceReclaimer::new(config, &space, &shared, metrics),
         space,
         commits,
-        missing: MissingDataFileCheck::new(config, Arc::clone(&snapshotter.missing)),
+        missing: MissingDataFileMonitor::new(config, Arc::clone(&snapshotter.missing)),
         snapshotter,
         fsync_warn_threshold: Duration::from_millis(config.fsync_warning_threshold_ms.into()),
         sync_limit: Duration::from_millis(config.tick_time_ms.into()) * config.sync_limit_ticks.unwrap_or(0),

@@ -7,7 +7,7 @@ use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{ForwardedRequest, SessionTouch, TreeDigestVerdict, VoteNotification, ZabPacket};
 
-/// A member's role in the ensemble, reported once it may serve clients in that role.
+/// A member's role in the ensemble. Each role but `Looking` is reported only once the member may serve clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ZabRole {
     /// The member has no leader and must not serve clients.

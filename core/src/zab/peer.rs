@@ -48,7 +48,7 @@ pub(super) enum ZabRoleState {
 
 /// How often a member has refused to sync with a leader since it last served clients (see `refusal.rs`).
 #[derive(Debug, Default)]
-pub(super) struct RefusedLeaderSyncCounts {
+pub(super) struct RefusedLeaderSyncState {
     pub(super) count: u32,
     /// Whether the last refusal was logged as an error about the leader's history.
     pub(super) is_reported: bool,
@@ -65,7 +65,7 @@ pub struct ZabPeer {
     pub(super) resignation: ZabShutdownState,
     /// Learners that connected before this server's election ended, each with its first packet.
     pub(super) early_learners: BTreeMap<QuorumLinkId, Option<ZabPacket>>,
-    pub(super) refusals: RefusedLeaderSyncCounts,
+    pub(super) refusals: RefusedLeaderSyncState,
     /// The time at which `early_learners` last became non-empty.
     pub(super) early_learners_since_ms: u64,
     pub(super) role_started_ms: u64,
@@ -125,7 +125,7 @@ impl ZabPeer {
             state,
             resignation,
             early_learners: BTreeMap::new(),
-            refusals: RefusedLeaderSyncCounts::default(),
+            refusals: RefusedLeaderSyncState::default(),
             early_learners_since_ms: 0,
             role_started_ms: 0,
             superseded_ms: None,
@@ -576,7 +576,7 @@ impl ZabPeer {
             ZabRoleState::Learning(learner) => learner.is_serving(),
         };
         if established {
-            self.refusals = RefusedLeaderSyncCounts::default();
+            self.refusals = RefusedLeaderSyncState::default();
             self.election.established(self.core.epochs.current());
         }
     }

@@ -7,7 +7,7 @@
 //! The same backoff applies to a leader with a reconfiguration that this member would ignore.
 
 use super::RoleExitReason;
-use super::peer::{RefusedLeaderSyncCounts, ZabPeer, ZabRoleState};
+use super::peer::{RefusedLeaderSyncState, ZabPeer, ZabRoleState};
 
 /// The longest time between two attempts, in multiples of `initLimit`.
 const MAX_BACKOFF_FACTOR: u64 = 16;
@@ -65,7 +65,7 @@ impl ZabPeer {
         self.election.exclude(leader, now_ms.saturating_add(retry_ms));
         let is_for_reconfig = matches!(reason, RoleExitReason::IgnoredReconfig(_));
         self.refusals =
-            RefusedLeaderSyncCounts { count: self.refusals.count.saturating_add(1), is_reported, is_for_reconfig };
+            RefusedLeaderSyncState { count: self.refusals.count.saturating_add(1), is_reported, is_for_reconfig };
         if is_for_reconfig {
             tracing::error!(
                 leader,

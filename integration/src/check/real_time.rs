@@ -19,7 +19,7 @@ enum RealTimeOrderEvent {
 }
 
 /// A write or a sync from a recorded history, with the zxid that places it in the server's order of transactions.
-struct CheckedWriteOrSync<'a> {
+struct HistoryWriteOrSync<'a> {
     client: &'a str,
     request: &'a ModelRequest,
     /// The zxid of a write's transaction, or the zxid in the reply to a sync.
@@ -49,7 +49,7 @@ pub fn check(
                 ClientHistoryEvent::Request { xid, request } if request.is_write() => {
                     if let Some((at, _)) = replay.writes.get(&(session, *xid)) {
                         timeline.push((entry.at, RealTimeOrderEvent::Sent(requests.len())));
-                        requests.push(CheckedWriteOrSync { client: &log.name, request, at: *at });
+                        requests.push(HistoryWriteOrSync { client: &log.name, request, at: *at });
                     }
                 }
                 ClientHistoryEvent::Response { xid, zxid, .. } => {
@@ -60,7 +60,7 @@ pub fn check(
                     if let Some((sent_at, request)) = syncs.remove(xid) {
                         summary.syncs += 1;
                         timeline.push((sent_at, RealTimeOrderEvent::Sent(requests.len())));
-                        requests.push(CheckedWriteOrSync { client: &log.name, request, at: *zxid });
+                        requests.push(HistoryWriteOrSync { client: &log.name, request, at: *zxid });
                     }
                 }
                 // An event without a zxid carries -1, which constrains nothing.
@@ -84,11 +84,11 @@ pub fn check(
 }
 
 fn check_order(
-    ordered: &CheckedWriteOrSync<'_>,
+    ordered: &HistoryWriteOrSync<'_>,
     acknowledged: Zxid,
     guarantee: ExpectedSyncGuarantee,
 ) -> Result<(), HistoryViolation> {
-    let CheckedWriteOrSync { client, request, at } = ordered;
+    let HistoryWriteOrSync { client, request, at } = ordered;
     let is_sync = matches!(request, ModelRequest::Sync { .. });
     if *at > acknowledged || (is_sync && *at == acknowledged) {
         return Ok(());

@@ -23,7 +23,7 @@ const WATCHERS: i64 = 60;
 
 /// A cause of slowness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum InjectedSlowdownKind {
+pub enum InjectedIncidentKind {
     /// One client reads one znode 1,000 times per second
     PollingClient,
     /// A znode with 60 watchers is written 20 times per second
@@ -72,12 +72,12 @@ impl SlowEnsembleFixture {
 
     /// Starts `incident`, and returns the strings that a correct diagnosis must contain, such as the znode's path and
     /// the session id. Returns `None` if the incident needs strace and that is unavailable.
-    pub fn plant(&mut self, incident: InjectedSlowdownKind) -> TestResult<Option<Vec<String>>> {
+    pub fn plant(&mut self, incident: InjectedIncidentKind) -> TestResult<Option<Vec<String>>> {
         let (client, path) = match incident {
-            InjectedSlowdownKind::PollingClient => (self.runtime.block_on(self.start_polling())?, POLLED_PATH),
-            InjectedSlowdownKind::WatchStorm => (self.runtime.block_on(self.start_watch_storm())?, WATCHED_PATH),
-            InjectedSlowdownKind::StuckLock => (self.runtime.block_on(self.hold_lock())?, LOCK_PATH),
-            InjectedSlowdownKind::SlowDisk => {
+            InjectedIncidentKind::PollingClient => (self.runtime.block_on(self.start_polling())?, POLLED_PATH),
+            InjectedIncidentKind::WatchStorm => (self.runtime.block_on(self.start_watch_storm())?, WATCHED_PATH),
+            InjectedIncidentKind::StuckLock => (self.runtime.block_on(self.hold_lock())?, LOCK_PATH),
+            InjectedIncidentKind::SlowDisk => {
                 let id = self.ensemble.follower()?;
                 let pid = self.ensemble.member(id).pid().ok_or("the follower is not running")?;
                 self.strace = process::delay_fsyncs(pid, Duration::from_millis(200))?;

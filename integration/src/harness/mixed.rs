@@ -30,19 +30,19 @@ pub const MIXED_LAYOUTS: [MixedEnsembleLayout; 6] = [
 
 /// Menagerie and ZooKeeper, both ready to start.
 #[derive(Clone, Debug)]
-pub struct MixedEnsembleSoftware {
+pub struct MenagerieAndZooKeeperSoftware {
     /// Menagerie, the letter `o` in a layout.
     pub menagerie: ServerSoftware,
     /// ZooKeeper, the letter `t` in a layout.
     pub zookeeper: ServerSoftware,
 }
 
-impl MixedEnsembleSoftware {
+impl MenagerieAndZooKeeperSoftware {
     /// Finds both servers. Prints a skip notice and returns `None` if ZooKeeper is not installed (see
     /// [`super::requirement`]).
     pub fn find() -> io::Result<Option<Self>> {
         let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(None) };
-        Ok(Some(MixedEnsembleSoftware { menagerie: ServerSoftware::menagerie()?, zookeeper }))
+        Ok(Some(MenagerieAndZooKeeperSoftware { menagerie: ServerSoftware::menagerie()?, zookeeper }))
     }
 
     /// Returns a builder with one member for each of `letters`.
@@ -68,7 +68,7 @@ impl MixedEnsembleLayout {
     }
 
     /// Returns a builder for an ensemble with this layout.
-    pub fn builder(&self, pair: &MixedEnsembleSoftware) -> io::Result<ProcessEnsembleBuilder> {
+    pub fn builder(&self, pair: &MenagerieAndZooKeeperSoftware) -> io::Result<ProcessEnsembleBuilder> {
         let letters = [self.voters, self.observers].concat();
         let mut builder = pair.builder(&letters)?;
         for id in self.voters.len() + 1..=letters.len() {

@@ -15,7 +15,7 @@ use super::history::{RecipeHistoryEvent, RecipeHistoryRecorder};
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A handle that reports whether a resource is still held.
-pub trait HeldResourceStatus: Sync {
+pub trait ScenarioResourceGuard: Sync {
     /// Returns the fencing token and the client of the owning session.
     fn owner(&self) -> (i64, &Client);
     /// Returns a future that resolves when the resource is lost.
@@ -24,7 +24,7 @@ pub trait HeldResourceStatus: Sync {
     fn deadline(&self) -> Option<Instant>;
 }
 
-impl HeldResourceStatus for HeldResource {
+impl ScenarioResourceGuard for HeldResource {
     fn owner(&self) -> (i64, &Client) {
         (self.token().number(), self.client())
     }
@@ -38,7 +38,7 @@ impl HeldResourceStatus for HeldResource {
     }
 }
 
-impl HeldResourceStatus for LeadershipContext {
+impl ScenarioResourceGuard for LeadershipContext {
     fn owner(&self) -> (i64, &Client) {
         (self.epoch().number(), self.client())
     }
@@ -64,7 +64,7 @@ pub async fn record_hold<T>(
     journal: &RecipeHistoryRecorder,
     resource: &str,
     share: i64,
-    guard: &dyn HeldResourceStatus,
+    guard: &dyn ScenarioResourceGuard,
     work: impl Future<Output = T>,
 ) -> Option<T> {
     let mut hold = ReleaseRecordingGuard { journal, resource, guard, id: journal.id(), last_valid: None };
@@ -95,7 +95,7 @@ pub async fn record_hold<T>(
 struct ReleaseRecordingGuard<'a> {
     journal: &'a RecipeHistoryRecorder,
     resource: &'a str,
-    guard: &'a dyn HeldResourceStatus,
+    guard: &'a dyn ScenarioResourceGuard,
     id: i64,
     /// The last time at which the guard reported that it was valid.
     last_valid: Option<i64>,

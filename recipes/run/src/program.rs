@@ -113,7 +113,7 @@ enum SignalHandlingSubcommand {
     Register(register::RegisterServiceCliOptions),
     /// Run a command now, and after each change of a znode
     #[command(after_help = WATCH_HELP)]
-    Watch(watch::WatchCliOptions),
+    Watch(watch::RunOnChangeCliOptions),
     /// Assign tasks to workers; one of the running masters is active
     Master(tasks::MasterWorkerRootCliOptions),
     /// Run a command for each task of one kind

@@ -17,7 +17,7 @@ use crate::values;
 
 /// The options of `watch`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct WatchCliOptions {
+pub(crate) struct RunOnChangeCliOptions {
     /// The znode to watch; it need not exist
     #[arg(value_parser = values::znode_path)]
     path: String,
@@ -31,7 +31,7 @@ pub(crate) struct WatchCliOptions {
 }
 
 pub(crate) async fn watch(
-    options: &WatchCliOptions,
+    options: &RunOnChangeCliOptions,
     session: &SyncHeartbeatSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
@@ -80,7 +80,7 @@ fn check_event(event: Result<CacheEvent<Bytes>, Error>, root: &str) -> Result<()
 
 /// Runs the command. Returns its exit code if it was sent a shutdown signal.
 async fn run_once(
-    options: &WatchCliOptions,
+    options: &RunOnChangeCliOptions,
     snapshot: &CacheSnapshot<Bytes>,
     signals: &mut ForwardedSignals,
 ) -> Result<Option<u8>, MenagerieRunCliError> {

@@ -20,16 +20,16 @@ const PROBE_OVERHEAD_BYTES: usize = 72;
 
 /// A function that pads a size probe with operations. The probe is a multi that tests whether the server accepts a
 /// request of that size.
-type AddSizeProbeOpsFn = Box<dyn Fn(MultiBuilder) -> MultiBuilder + Send>;
+type RequestSizeProbePadFn = Box<dyn Fn(MultiBuilder) -> MultiBuilder + Send>;
 
 /// Serializes the probes of a session. An oversized probe would otherwise make a concurrent smaller one fail too.
 #[derive(Default)]
-struct RequestSizeProbeMutex(Mutex<LastAcceptedRequestSize>);
+struct RequestSizeProbeMutex(Mutex<RequestSizeProbeCache>);
 
 /// The size of the last probe that a server answered, and the connection that it was sent on. One lost connection can
 /// fail thousands of writes, which then need no probes of their own.
 #[derive(Default)]
-struct LastAcceptedRequestSize {
+struct RequestSizeProbeCache {
     connection: (i64, u64),
     bytes: usize,
 }
@@ -65,13 +65,13 @@ pub(crate) async fn probe(client: &Client, error: &client::Error) -> Result<(), 
 ///
 /// Sends the multi up to `SIZE_PROBES` times, and returns `false` as soon as the server accepts its size. Before each
 /// try, waits for the reply to a small multi, so that an outage is not mistaken for a size limit.
-pub(crate) async fn exceeds_server_limit(client: &Client, add_ops: AddSizeProbeOpsFn) -> bool {
+pub(crate) async fn exceeds_server_limit(client: &Client, add_ops: RequestSizeProbePadFn) -> bool {
     probe_in_background(client, None, add_ops).await
 }
 
 /// Runs [`send_probes`] in a task of the client, until this future is dropped. The caller may stop polling this future,
 /// and the probes of all other callers would then wait for the mutex forever.
-async fn probe_in_background(client: &Client, bytes: Option<usize>, add_ops: AddSizeProbeOpsFn) -> bool {
+async fn probe_in_background(client: &Client, bytes: Option<usize>, add_ops: RequestSizeProbePadFn) -> bool {
     let ((mut result, is_too_large), session) = (oneshot::channel(), client.clone());
     client.spawn(async move {
         let is_too_large = tokio::select! {
@@ -87,7 +87,7 @@ async fn probe_in_background(client: &Client, bytes: Option<usize>, add_ops: Add
 
 /// Implements [`exceeds_server_limit`]. If the size of the multi is known as `bytes`, sends nothing on a connection
 /// that has already accepted a probe of that size.
-async fn send_probes(client: &Client, bytes: Option<usize>, add_ops: AddSizeProbeOpsFn) -> bool {
+async fn send_probes(client: &Client, bytes: Option<usize>, add_ops: RequestSizeProbePadFn) -> bool {
     let lock = client.extension(RequestSizeProbeMutex::default);
     let mut accepted = lock.0.lock().await;
     if accepted.connection == connection_id(client) && bytes.is_some_and(|bytes| bytes <= accepted.bytes) {
@@ -100,7 +100,7 @@ async fn send_probes(client: &Client, bytes: Option<usize>, add_ops: AddSizeProb
         let connection = connection_id(client);
         let outcome = add_ops(rejected()).commit().await;
         if let Some(bytes) = bytes.filter(|_| outcome.as_ref().is_err_and(|error| error.multi_failure().is_some())) {
-            *accepted = LastAcceptedRequestSize { connection, bytes };
+            *accepted = RequestSizeProbeCache { connection, bytes };
         }
         // The two extra checks can take the multi over the client's own size limit. The client then refuses to send it,
         // which `is_too_large` detects. That counts the same as a closed connection.

@@ -9,16 +9,16 @@ use tokio::time::Instant;
 
 /// A shutdown signal shared by all its clones. Once triggered, it stays triggered.
 #[derive(Clone)]
-pub(crate) struct ShutdownSignal(Shared<BoxFuture<'static, Instant>>);
+pub(crate) struct RecipeShutdownSignal(Shared<BoxFuture<'static, Instant>>);
 
-impl ShutdownSignal {
+impl RecipeShutdownSignal {
     /// Creates a signal that is triggered when `trigger` resolves.
     pub(crate) fn from_future(trigger: impl Future<Output = ()> + Send + 'static) -> Self {
-        ShutdownSignal(trigger.map(|()| Instant::now()).boxed().shared())
+        RecipeShutdownSignal(trigger.map(|()| Instant::now()).boxed().shared())
     }
 
     pub(crate) fn never() -> Self {
-        ShutdownSignal::from_future(pending())
+        RecipeShutdownSignal::from_future(pending())
     }
 
     /// Returns a future that resolves when shutdown is requested.
@@ -26,7 +26,7 @@ impl ShutdownSignal {
         self.requested_at().map(drop)
     }
 
-    /// Like [`ShutdownSignal::requested`], but resolves to the time at which a clone first saw the request.
+    /// Like [`RecipeShutdownSignal::requested`], but resolves to the time at which a clone first saw the request.
     pub(crate) fn requested_at(&self) -> impl Future<Output = Instant> + Send + use<> {
         self.0.clone()
     }
@@ -45,8 +45,8 @@ impl ShutdownSignal {
     }
 }
 
-impl fmt::Debug for ShutdownSignal {
+impl fmt::Debug for RecipeShutdownSignal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ShutdownSignal").finish_non_exhaustive()
+        f.debug_struct("RecipeShutdownSignal").finish_non_exhaustive()
     }
 }

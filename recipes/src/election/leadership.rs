@@ -8,7 +8,7 @@ use menagerie_core::client::{Client, Version};
 use super::proclamation;
 use crate::common::error::Error;
 use crate::common::request_size;
-use crate::common::shutdown::ShutdownSignal;
+use crate::common::shutdown::RecipeShutdownSignal;
 use crate::guard::fence::{FencedMulti, FencingToken};
 use crate::guard::held::HeldResource;
 use crate::guard::monitor::GuardLossSignal;
@@ -69,7 +69,7 @@ impl LeadershipGuard {
             id: self.id.clone(),
             epoch: self.epoch(),
             lost: self.held.lost(),
-            shutdown: ShutdownSignal::never(),
+            shutdown: RecipeShutdownSignal::never(),
         }
     }
 
@@ -162,7 +162,7 @@ pub struct LeadershipContext {
     id: String,
     epoch: FencingToken,
     lost: GuardLossSignal,
-    shutdown: ShutdownSignal,
+    shutdown: RecipeShutdownSignal,
 }
 
 impl LeadershipContext {
@@ -196,7 +196,7 @@ impl LeadershipContext {
         self.shutdown.requested()
     }
 
-    pub(super) fn with_shutdown(self, shutdown: &ShutdownSignal) -> Self {
+    pub(super) fn with_shutdown(self, shutdown: &RecipeShutdownSignal) -> Self {
         LeadershipContext { shutdown: shutdown.clone(), ..self }
     }
 

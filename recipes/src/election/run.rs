@@ -15,7 +15,7 @@ use super::candidate::{CandidateOptions, candidate_options};
 use super::{LeadershipContext, LeadershipGuard};
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::ResettingBackoff;
-use crate::common::shutdown::ShutdownSignal;
+use crate::common::shutdown::RecipeShutdownSignal;
 use crate::guard::fence::FencingToken;
 use crate::session::binding::next_session;
 
@@ -142,7 +142,7 @@ where
     /// Dropping the future cancels the work and leaves the queue in the background.
     pub async fn until(self, shutdown: impl Future<Output = ()> + Send + 'static) -> Result<Option<R>, Error> {
         let span = self.span();
-        run(self.candidate, self.work, self.role, ShutdownSignal::from_future(shutdown)).instrument(span).await
+        run(self.candidate, self.work, self.role, RecipeShutdownSignal::from_future(shutdown)).instrument(span).await
     }
 }
 
@@ -174,7 +174,7 @@ where
     fn into_future(self) -> Self::IntoFuture {
         let span = self.span();
         let work = async move {
-            match run(self.candidate, self.work, self.role, ShutdownSignal::never()).await? {
+            match run(self.candidate, self.work, self.role, RecipeShutdownSignal::never()).await? {
                 Some(value) => Ok(value),
                 // Unreachable, because this shutdown signal never fires.
                 None => pending().await,
@@ -195,7 +195,7 @@ async fn run<F, W, R>(
     mut candidate: CandidateOptions,
     mut work: F,
     role: watch::Sender<CandidateRole>,
-    shutdown: ShutdownSignal,
+    shutdown: RecipeShutdownSignal,
 ) -> Result<Option<R>, Error>
 where
     F: FnMut(LeadershipContext) -> W,
@@ -232,7 +232,7 @@ async fn run_term<F, W, R>(
     client: &Client,
     work: &mut F,
     role: &watch::Sender<CandidateRole>,
-    shutdown: &ShutdownSignal,
+    shutdown: &RecipeShutdownSignal,
 ) -> Result<ControlFlow<R>, Error>
 where
     F: FnMut(LeadershipContext) -> W,

@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use crate::common::error::Error;
-use crate::common::shutdown::ShutdownSignal;
+use crate::common::shutdown::RecipeShutdownSignal;
 
 /// How long running handlers may take to finish by default. It leaves time to hand their jobs back within the 30
 /// seconds that Kubernetes allows after `SIGTERM`.
@@ -35,7 +35,7 @@ pub(crate) trait DrainableJobConsumer {
 /// [`FLUSH_TIMEOUT`] after the grace period, or after this call if that is later.
 pub(crate) async fn run_and_drain(
     consumer: &mut impl DrainableJobConsumer,
-    shutdown: &ShutdownSignal,
+    shutdown: &RecipeShutdownSignal,
     grace_period: Duration,
 ) -> Result<(), Error> {
     let requested_at = tokio::select! {
@@ -58,7 +58,7 @@ pub(crate) async fn run_and_drain(
 }
 
 /// Awaits `cleanup`, but for at most [`FLUSH_TIMEOUT`] once shutdown is requested. Returns `None` on a timeout.
-pub(crate) async fn flush<T>(shutdown: &ShutdownSignal, cleanup: impl Future<Output = T>) -> Option<T> {
+pub(crate) async fn flush<T>(shutdown: &RecipeShutdownSignal, cleanup: impl Future<Output = T>) -> Option<T> {
     let deadline = async {
         shutdown.requested().await;
         sleep(FLUSH_TIMEOUT).await;
@@ -96,7 +96,7 @@ mod tests {
     /// Regression test: a worker that regained its registration during a shutdown got a whole new grace period.
     #[tokio::test(start_paused = true)]
     async fn resumed_drain_does_not_restart_the_grace_period() {
-        let shutdown = ShutdownSignal::from_future(async {});
+        let shutdown = RecipeShutdownSignal::from_future(async {});
         let drain = async || run_and_drain(&mut NeverDrainingJobConsumer, &shutdown, DEFAULT_GRACE_PERIOD).await;
         assert!(timeout(DEFAULT_GRACE_PERIOD / 2, drain()).await.is_err());
         assert_matches!(timeout(DEFAULT_GRACE_PERIOD, drain()).await, Ok(Ok(())));

@@ -15,7 +15,7 @@ use crate::session::ambient;
 use crate::wait_queue::builder::AcquireOptions;
 use crate::wait_queue::contenders::{ContenderInfo, list_until};
 use crate::wait_queue::queue::WaitQueueEntry;
-use crate::wait_queue::replacement::ReplacementContender;
+use crate::wait_queue::replacement::WaitQueueReplacementZnode;
 
 impl LockBuilder {
     /// Makes the lock durable: `owner` keeps the lock, or its position in the queue, even after the session ends.
@@ -98,7 +98,7 @@ impl LockBuilder {
             };
             let name =
                 self.naming.prefix(random::guid()) + &number::replacement_digits(digits, Zxid(old.token.number()));
-            let replacement = ReplacementContender::new(&client, &directory, &name, CreateMode::Persistent);
+            let replacement = WaitQueueReplacementZnode::new(&client, &directory, &name, CreateMode::Persistent);
             let header = DurableLockOwnerHeader { owner: owner.to_owned(), token: Some(old.token) };
             let body = match &old.revocation {
                 Some(request) => RevocationPayloadMode::Append.encode(&payload, &request.reason),

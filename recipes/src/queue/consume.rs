@@ -18,7 +18,7 @@ use super::delivery::QueueDelivery;
 use super::prefetch::QueueItemPrefetcher;
 use super::take::QueueItemTaker;
 use crate::common::error::Error;
-use crate::common::shutdown::ShutdownSignal;
+use crate::common::shutdown::RecipeShutdownSignal;
 use crate::execution::attempt::run_attempt;
 use crate::execution::drain::{DEFAULT_GRACE_PERIOD, DrainableJobConsumer, run_and_drain};
 use crate::execution::error::HandlerError;
@@ -164,7 +164,7 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
     pub async fn run_until(self, shutdown: impl Future + Send + 'static) -> Result<(), Error> {
         let QueueConsumerBuilder { consumer, handler, concurrency, timeout, retry, grace_period } = self;
         let (failure, mut failed) = watch::channel(None);
-        let shutdown = ShutdownSignal::from_future(async move {
+        let shutdown = RecipeShutdownSignal::from_future(async move {
             tokio::select! {
                 _ = shutdown => {}
                 Ok(()) = failed.changed() => {}
@@ -178,7 +178,7 @@ impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
             slots: Arc::new(Semaphore::new(concurrency.into())),
             concurrency,
             shutdown: shutdown.clone(),
-            cancelled: ShutdownSignal::from_future(cancelled.map(drop)),
+            cancelled: RecipeShutdownSignal::from_future(cancelled.map(drop)),
             failure: failure.clone(),
         });
         let work = Arc::clone(&runner).consume(QueueItemPrefetcher::new(consumer)).boxed();
@@ -228,9 +228,9 @@ struct SharedQueueConsumerState<T> {
     retry: HandlerRetryPolicy,
     slots: Arc<Semaphore>,
     concurrency: u16,
-    shutdown: ShutdownSignal,
+    shutdown: RecipeShutdownSignal,
     /// Triggered at the end of the grace period.
-    cancelled: ShutdownSignal,
+    cancelled: RecipeShutdownSignal,
     /// The error that the consumer ends with. Setting it triggers `shutdown`.
     failure: watch::Sender<Option<Error>>,
 }

@@ -19,7 +19,7 @@ use crate::common::codec::Codec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::common::server_clock::ServerTimeEstimator;
-use crate::common::shutdown::ShutdownSignal;
+use crate::common::shutdown::RecipeShutdownSignal;
 use crate::execution::error::HandlerError;
 use crate::guard::monitor::GuardLossPolicy;
 use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
@@ -287,7 +287,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
         let prefetcher = QueueItemPrefetcher::new(self.consumer);
         let deliveries = stream::unfold(Some(prefetcher), |prefetcher| async move {
             let mut prefetcher = prefetcher?;
-            let taken = prefetcher.next_until(&ShutdownSignal::never()).await.transpose()?;
+            let taken = prefetcher.next_until(&RecipeShutdownSignal::never()).await.transpose()?;
             let next = taken.is_ok().then_some(prefetcher);
             Some((taken, next))
         });

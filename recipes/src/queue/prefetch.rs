@@ -13,7 +13,7 @@ use super::backlog::{QueueBacklogItemCache, QueueItemReservation, QueueItemSearc
 use super::delivery::QueueDelivery;
 use super::take::{QueueItemTaker, QueueTakeOutcome};
 use crate::common::error::Error;
-use crate::common::shutdown::ShutdownSignal;
+use crate::common::shutdown::RecipeShutdownSignal;
 use crate::reliable_write::cleanup::{self, PendingDeleteToken};
 use crate::session::binding::next_session;
 use crate::session::timeout::wait_label;
@@ -36,7 +36,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
     ///
     /// Returns `None` after `stop` is triggered. A claim in progress is completed first, because dropping it would use
     /// up a delivery.
-    pub(super) async fn next_until(&mut self, stop: &ShutdownSignal) -> Result<Option<QueueDelivery<T>>, Error> {
+    pub(super) async fn next_until(&mut self, stop: &RecipeShutdownSignal) -> Result<Option<QueueDelivery<T>>, Error> {
         let client = self.consumer.config.client().await?;
         let mut session = client.bind_session();
         loop {
@@ -69,7 +69,11 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
         }
     }
 
-    async fn next_in(&mut self, client: Client, stop: &ShutdownSignal) -> Result<Option<QueueDelivery<T>>, Error> {
+    async fn next_in(
+        &mut self,
+        client: Client,
+        stop: &RecipeShutdownSignal,
+    ) -> Result<Option<QueueDelivery<T>>, Error> {
         let consumer = self.consumer.clone();
         let _wait_label = wait_label(&client, "queue", &consumer.config.root);
         let backlog = consumer.shared_backlog.get_or_create(&consumer.config, &client);

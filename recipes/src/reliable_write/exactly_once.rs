@@ -30,8 +30,8 @@ pub(crate) struct ExactlyOnceWrite<'a> {
     cleanup: Option<ZnodeCleanupGuard>,
 }
 
-/// The receipt of an applied [`ExactlyOnceWrite`]. Dropping this value deletes the receipt in the background.
-pub(crate) struct WriteReceipt {
+/// The receipt znode of an applied [`ExactlyOnceWrite`]. Dropping this value deletes the znode in the background.
+pub(crate) struct ExactlyOnceReceiptGuard {
     pub(crate) path: String,
     _cleanup: Option<ZnodeCleanupGuard>,
 }
@@ -118,8 +118,8 @@ impl<'a> ExactlyOnceWrite<'a> {
     }
 
     /// Returns the receipt, for a caller that needs it to exist for longer than the write.
-    pub(crate) fn into_receipt(self) -> WriteReceipt {
-        WriteReceipt { path: self.receipt, _cleanup: self.cleanup }
+    pub(crate) fn into_receipt(self) -> ExactlyOnceReceiptGuard {
+        ExactlyOnceReceiptGuard { path: self.receipt, _cleanup: self.cleanup }
     }
 
     async fn has_receipt(&self) -> Result<bool, client::Error> {

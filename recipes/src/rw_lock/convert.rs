@@ -16,7 +16,7 @@ use crate::common::{number, random};
 use crate::guard::held::HeldResource;
 use crate::reliable_write::cleanup::until_descendants_deleted;
 use crate::wait_queue::queue::contenders;
-use crate::wait_queue::replacement::ReplacementContender;
+use crate::wait_queue::replacement::WaitQueueReplacementZnode;
 
 impl WriteGuard {
     /// Converts this write guard into a read guard, with the same queue position and [token](HeldResource::token).
@@ -128,13 +128,13 @@ impl ReadGuard {
 
 impl<A> RwLockGuard<A> {
     /// Prepares the znode that replaces this guard's znode in mode `to`.
-    fn replacement(&self, from: RwLockMode, to: RwLockMode) -> Result<ReplacementContender, Error> {
+    fn replacement(&self, from: RwLockMode, to: RwLockMode) -> Result<WaitQueueReplacementZnode, Error> {
         let (naming, path) = (self.params.naming, self.held.path());
         let Some(digits) = naming.digits(from, path::name(path)) else {
             return Err(Error::malformed(path, "expected a sequence number"));
         };
         let czxid = Zxid(self.held.token().number());
         let name = naming.prefix(to, random::guid()) + &number::replacement_digits(digits, czxid);
-        Ok(ReplacementContender::new(self.held.client(), path::parent(path), &name, CreateMode::Ephemeral))
+        Ok(WaitQueueReplacementZnode::new(self.held.client(), path::parent(path), &name, CreateMode::Ephemeral))
     }
 }

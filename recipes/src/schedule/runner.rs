@@ -19,7 +19,7 @@ use super::tick::ScheduleTick;
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_size;
 use crate::common::retry::{self, Backoff, ResettingBackoff};
-use crate::common::shutdown::ShutdownSignal;
+use crate::common::shutdown::RecipeShutdownSignal;
 use crate::execution::attempt::{panic_error, run_attempt};
 use crate::execution::error::HandlerError;
 use crate::guard::fence::FencingToken;
@@ -95,7 +95,7 @@ impl Schedule {
         F: FnMut(ScheduleTick) -> W,
         W: Future<Output = Result<(), HandlerError>> + Send,
     {
-        let shutdown = ShutdownSignal::from_future(shutdown);
+        let shutdown = RecipeShutdownSignal::from_future(shutdown);
         let selected = shutdown.run_until_requested(ambient::select(self.client.clone(), &self.path)).await;
         let Some(client) = selected.transpose()? else { return Ok(()) };
         let mut session = client.bind_session();
@@ -117,7 +117,12 @@ impl Schedule {
     }
 
     /// Waits for the leadership, and leads until it is lost. Returns `Ok` on shutdown.
-    async fn run_term<F, W>(&self, session: &Client, shutdown: &ShutdownSignal, handler: &mut F) -> Result<(), Error>
+    async fn run_term<F, W>(
+        &self,
+        session: &Client,
+        shutdown: &RecipeShutdownSignal,
+        handler: &mut F,
+    ) -> Result<(), Error>
     where
         F: FnMut(ScheduleTick) -> W,
         W: Future<Output = Result<(), HandlerError>> + Send,
@@ -164,7 +169,7 @@ impl Schedule {
     }
 
     /// Waits for the leadership. Returns `None` on shutdown.
-    async fn campaign(&self, session: &Client, shutdown: &ShutdownSignal) -> Result<Option<HeldResource>, Error> {
+    async fn campaign(&self, session: &Client, shutdown: &RecipeShutdownSignal) -> Result<Option<HeldResource>, Error> {
         let queue = WaitQueue {
             client: session.clone(),
             directory: path::join(&self.path, "runners"),
@@ -301,7 +306,7 @@ impl Schedule {
 struct ScheduleLeaderTerm<'s> {
     schedule: &'s Schedule,
     held: HeldResource,
-    shutdown: &'s ShutdownSignal,
+    shutdown: &'s RecipeShutdownSignal,
     clock: ScheduleTimeSource,
 }
 

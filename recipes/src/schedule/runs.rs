@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use crate::common::shutdown::ShutdownSignal;
+use crate::common::shutdown::RecipeShutdownSignal;
 use crate::execution::error::HandlerError;
 
 /// The tick of a run that has ended, and the handler's result, or `None` if the run was stopped.
@@ -38,9 +38,9 @@ impl<'a> ActiveScheduleRuns<'a> {
     }
 
     /// Returns a signal that the next call of `stop_all` triggers.
-    pub(super) fn stop_signal(&self) -> ShutdownSignal {
+    pub(super) fn stop_signal(&self) -> RecipeShutdownSignal {
         let mut stop = self.stop.subscribe();
-        ShutdownSignal::from_future(async move { stop.changed().await.unwrap_or(()) })
+        RecipeShutdownSignal::from_future(async move { stop.changed().await.unwrap_or(()) })
     }
 
     pub(super) fn start(&mut self, scheduled: Timestamp, mut work: BoxFuture<'a, Result<(), HandlerError>>) {

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use crate::common::fnv::FnvHasher;
 use crate::common::paths::MAX_KEY_BYTES;
-use crate::common::shutdown::ShutdownSignal;
+use crate::common::shutdown::RecipeShutdownSignal;
 use crate::guard::fence::{FencedMulti, FencingToken};
 use crate::guard::monitor::{GuardLossSignal, valid_until};
 
@@ -27,8 +27,8 @@ pub struct ScheduleTick {
     pub(super) scheduled: Timestamp,
     pub(super) token: FencingToken,
     pub(super) lost: GuardLossSignal,
-    pub(super) stop: ShutdownSignal,
-    pub(super) shutdown: ShutdownSignal,
+    pub(super) stop: RecipeShutdownSignal,
+    pub(super) shutdown: RecipeShutdownSignal,
 }
 
 impl ScheduleTick {

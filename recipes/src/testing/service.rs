@@ -44,11 +44,11 @@ const MEMBERS: usize = 3;
 pub struct TestService {
     hosts: String,
     root: String,
-    kind: TestServiceBackend,
+    kind: TestServiceDeployment,
 }
 
 #[derive(Debug)]
-enum TestServiceBackend {
+enum TestServiceDeployment {
     External,
     /// Servers in containers that only this test uses.
     #[cfg(feature = "containers")]
@@ -84,7 +84,7 @@ impl TestService {
     pub async fn server() -> Result<Self> {
         let server = Server::builder().tick_time(TICK).max_session_timeout(LONG_SESSION_TIMEOUT);
         let server = server.extended_types_enabled(true).start().await?;
-        Ok(TestService::of(server.connect_string(), TestServiceBackend::Server(server)))
+        Ok(TestService::of(server.connect_string(), TestServiceDeployment::Server(server)))
     }
 
     /// Starts an embedded ensemble of `members` members with a tick time of 200 ms.
@@ -97,21 +97,21 @@ impl TestService {
         let builder = Ensemble::builder(members).tick_time(TICK).limits(PEER_TIMEOUT_TICKS);
         let builder = builder.max_session_timeout(LONG_SESSION_TIMEOUT).extended_types_enabled(true);
         let ensemble = builder.start().await?;
-        Ok(TestService::of(ensemble.connect_string(), TestServiceBackend::Ensemble(ensemble)))
+        Ok(TestService::of(ensemble.connect_string(), TestServiceDeployment::Ensemble(ensemble)))
     }
 
     /// Uses the external service at the connect string `hosts`. Its servers must allow four-letter words.
     pub fn external(hosts: impl Into<String>) -> Self {
-        TestService::of(hosts.into(), TestServiceBackend::External)
+        TestService::of(hosts.into(), TestServiceDeployment::External)
     }
 
     /// Uses servers in containers that belong to the test, so its directory needs no unique name.
     #[cfg(feature = "containers")]
     pub(super) fn in_containers(hosts: String) -> Self {
-        TestService { hosts, root: "/test".to_owned(), kind: TestServiceBackend::Containers }
+        TestService { hosts, root: "/test".to_owned(), kind: TestServiceDeployment::Containers }
     }
 
-    fn of(hosts: String, kind: TestServiceBackend) -> Self {
+    fn of(hosts: String, kind: TestServiceDeployment) -> Self {
         TestService { hosts, root: format!("/test-{}", Uuid::new_v4()), kind }
     }
 
@@ -128,13 +128,13 @@ impl TestService {
     /// Returns the test's directory (see [`TestService::path`]) if the service is external, and so may have other
     /// users. Returns `None` for servers that belong to the test.
     pub(super) fn shared_service_root(&self) -> Option<&str> {
-        matches!(self.kind, TestServiceBackend::External).then_some(&self.root)
+        matches!(self.kind, TestServiceDeployment::External).then_some(&self.root)
     }
 
     /// Returns the embedded ensemble, for inspecting or partitioning it. Returns `None` for other kinds of service.
     pub fn members(&self) -> Option<&Ensemble> {
         match &self.kind {
-            TestServiceBackend::Ensemble(ensemble) => Some(ensemble),
+            TestServiceDeployment::Ensemble(ensemble) => Some(ensemble),
             _ => None,
         }
     }
@@ -142,7 +142,7 @@ impl TestService {
     /// Returns the embedded ensemble, for killing or restarting members. Returns `None` for other kinds of service.
     pub fn members_mut(&mut self) -> Option<&mut Ensemble> {
         match &mut self.kind {
-            TestServiceBackend::Ensemble(ensemble) => Some(ensemble),
+            TestServiceDeployment::Ensemble(ensemble) => Some(ensemble),
             _ => None,
         }
     }

@@ -18,7 +18,7 @@ use crate::common::error::{Error, is_session_over};
 use crate::common::number::{SequenceNumber, is_from_counter};
 use crate::common::retry::{children_or_empty, has_child, until_answered};
 use crate::reliable_write::acl::AclForZnodeCopy;
-use crate::reliable_write::exactly_once::{ExactlyOnceWrite, ExactlyOnceWriteResults, WriteReceipt};
+use crate::reliable_write::exactly_once::{ExactlyOnceReceiptGuard, ExactlyOnceWrite, ExactlyOnceWriteResults};
 use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::reliable_write::sequential::SequentialZnodeSeries;
 use crate::session::ambient::{self, on_client};
@@ -187,7 +187,11 @@ impl<T: Send + Sync + 'static> Topic<T> {
     }
 
     /// Creates the message's znode exactly once. Returns the results of the multi and its receipt.
-    async fn append(&self, client: Client, payload: &Bytes) -> Result<(ExactlyOnceWriteResults, WriteReceipt), Error> {
+    async fn append(
+        &self,
+        client: Client,
+        payload: &Bytes,
+    ) -> Result<(ExactlyOnceWriteResults, ExactlyOnceReceiptGuard), Error> {
         let (messages, receipts) = (self.messages(), path::join(&self.path, "receipts"));
         let (name, series) = (path::join(&messages, MESSAGE_PREFIX), self.series(&client, &messages));
         let description = format!("publishing to {}", self.path);

@@ -16,7 +16,7 @@ use crate::common::request_size;
 use crate::common::retry::{
     await_or_retry, children_or_empty, has_cleanup_backlog, if_exists, until_answered, until_writable,
 };
-use crate::common::shutdown::ShutdownSignal;
+use crate::common::shutdown::RecipeShutdownSignal;
 use crate::common::{metrics, random};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node_lazily};
@@ -263,7 +263,7 @@ impl WaitQueueEntry {
     /// Also fails if the server rejects the delete.
     pub(crate) async fn wait_turn_or_leave(
         mut self,
-        shutdown: &ShutdownSignal,
+        shutdown: &RecipeShutdownSignal,
         on_position: impl Fn(usize),
     ) -> Result<Option<Self>, Error> {
         if let Some(waited) = shutdown.run_until_requested(self.wait_turn_with_progress(on_position)).await {

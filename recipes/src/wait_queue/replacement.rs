@@ -15,15 +15,15 @@ use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, read_and_watch_node}
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 
 /// A znode that is about to replace another one in a wait queue.
-pub(crate) struct ReplacementContender {
+pub(crate) struct WaitQueueReplacementZnode {
     client: Client,
     path: String,
     mode: CreateMode,
 }
 
-impl ReplacementContender {
+impl WaitQueueReplacementZnode {
     pub(crate) fn new(client: &Client, directory: &str, name: &str, mode: CreateMode) -> Self {
-        ReplacementContender { client: client.clone(), path: path::join(directory, name), mode }
+        WaitQueueReplacementZnode { client: client.clone(), path: path::join(directory, name), mode }
     }
 
     /// Arms a cleanup for the replacement. Call this before the create, unless the znode is durable and must stay

@@ -40,7 +40,7 @@ pub(super) struct AdminHttpClientOptions {
 }
 
 /// A handle that keeps a connection open after its response has been read.
-pub(super) type HttpConnectionGuard = SendRequest<Full<Bytes>>;
+pub(super) type HttpKeepAliveHandle = SendRequest<Full<Bytes>>;
 
 impl AdminHttpClientOptions {
     /// Runs the admin command `command`: with POST if there is a `body`, and otherwise with GET. `url` is the server's
@@ -50,7 +50,7 @@ impl AdminHttpClientOptions {
         url: &Uri,
         command: &str,
         body: Option<Bytes>,
-    ) -> Result<(Response<Incoming>, HttpConnectionGuard), BackupCommandError> {
+    ) -> Result<(Response<Incoming>, HttpKeepAliveHandle), BackupCommandError> {
         const INVALID_URL: BackupCommandError =
             BackupCommandError::Usage("--server takes a URL such as http://zk1:8080, without a user or a password");
         let authorization = self.authorization()?;
@@ -125,7 +125,7 @@ pub(super) async fn json(response: Response<Incoming>) -> Value {
     body.ok().and_then(|body| serde_json::from_slice(&body.to_bytes()).ok()).unwrap_or_default()
 }
 
-async fn send<S>(stream: S, request: Request<Full<Bytes>>) -> io::Result<(Response<Incoming>, HttpConnectionGuard)>
+async fn send<S>(stream: S, request: Request<Full<Bytes>>) -> io::Result<(Response<Incoming>, HttpKeepAliveHandle)>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {

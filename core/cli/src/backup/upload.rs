@@ -21,7 +21,7 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use super::error::BackupCommandError;
-use super::http::{self, AdminHttpClientOptions, HttpConnectionGuard};
+use super::http::{self, AdminHttpClientOptions, HttpKeepAliveHandle};
 use super::{RestoreContentCliOptions, describe, read_backup};
 use crate::signals::{SignalReceiver, ignore_hangups};
 use crate::text::positive;
@@ -220,7 +220,7 @@ impl RestoreToServersArgs {
         step: &str,
         body: Bytes,
         limit: Duration,
-    ) -> Result<(Value, HttpConnectionGuard), BackupCommandError> {
+    ) -> Result<(Value, HttpKeepAliveHandle), BackupCommandError> {
         let exchange = async {
             let (response, connection) = self.http.request(url, &format!("restore?step={step}"), Some(body)).await?;
             let (status, fields) = (response.status(), http::json(response).await);

@@ -19,7 +19,7 @@ use super::options::{BenchOptions, BenchWorkload};
 use super::pace::{RequestPacer, RequestPacing};
 use super::process::MonitoredProcesses;
 use super::raw::RawBenchSession;
-use super::report::{BenchReport, OpenLoopStats, histogram};
+use super::report::{BenchReport, OpenLoopRateAndBacklog, histogram};
 use super::requests::{BenchRequestGenerator, PendingBenchRequest};
 use super::sessions::wait_for_close;
 use super::window::{BenchWindowStats, MeasurementWindowHandle};
@@ -81,7 +81,7 @@ pub(super) async fn run(
     report.operations = ops.load(Ordering::Relaxed);
     report.longest_pause = Some(longest_pause);
     report.open_loop =
-        options.rate.map(|rate| OpenLoopStats { rate, late: stats.iter().map(|stats| stats.late).sum() });
+        options.rate.map(|rate| OpenLoopRateAndBacklog { rate, late: stats.iter().map(|stats| stats.late).sum() });
     for stats in stats {
         report.add(&stats.latencies, stats.errors);
     }

@@ -37,7 +37,7 @@ pub struct BenchReport {
     /// The server's CPU time during the measurement, and its memory use at the end.
     server: Option<ResourceUsage>,
     /// The target rate and backlog. Set only for an open loop.
-    pub(super) open_loop: Option<OpenLoopStats>,
+    pub(super) open_loop: Option<OpenLoopRateAndBacklog>,
     /// The server's memory use before the run. Set only for `--znodes` and `--sessions`, which measure memory instead
     /// of running a workload.
     pub(super) memory_baseline: Option<BenchMemoryBaseline>,
@@ -46,7 +46,7 @@ pub struct BenchReport {
 }
 
 /// The target rate of an open loop, and how far the server fell behind it.
-pub(super) struct OpenLoopStats {
+pub(super) struct OpenLoopRateAndBacklog {
     /// Requests per second, across all connections.
     pub(super) rate: NonZeroU32,
     /// Number of requests that were due, but still unanswered, when the measurement ended.
@@ -172,7 +172,7 @@ impl BenchReport {
         let mut out = self.headline();
         let seconds = self.elapsed.as_secs_f64();
         let _ = write!(out, "\n  operations  {} in {seconds:.1} s, {:.0} /s", self.operations, self.rate());
-        if let Some(OpenLoopStats { rate, late }) = &self.open_loop {
+        if let Some(OpenLoopRateAndBacklog { rate, late }) = &self.open_loop {
             let _ = write!(out, " (target {rate} /s; {late} late at the end)");
         }
         if !self.latencies.is_empty() {

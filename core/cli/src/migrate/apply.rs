@@ -262,7 +262,7 @@ impl MemberMigrationRunner<'_> {
     /// error message, `since` names the event with which the wait began.
     async fn wait_until_healthy(&mut self, since: &str) -> Result<MemberStatusAfterMigration, String> {
         let started = Instant::now();
-        let mut catch_up = RestartHealthCheckState::default();
+        let mut catch_up = PostRestartHealthCheckState::default();
         loop {
             let survey = collect_survey(self.targets).await;
             // Update `keeps_quorum`, so that after a failure the rollback instructions warn if stopping this member
@@ -283,7 +283,7 @@ impl MemberMigrationRunner<'_> {
     fn check_health(
         &self,
         survey: &EnsembleSurvey,
-        catch_up: &mut RestartHealthCheckState,
+        catch_up: &mut PostRestartHealthCheckState,
     ) -> Result<MemberStatusAfterMigration, String> {
         let (leader, _) = survey.leader().ok_or("no member is the leader")?;
         let target = *catch_up.target.get_or_insert_with(|| survey.last_transaction());
@@ -340,7 +340,7 @@ impl MemberMigrationRunner<'_> {
 
 /// State carried between successive health checks of a restarted member.
 #[derive(Default)]
-struct RestartHealthCheckState {
+struct PostRestartHealthCheckState {
     /// The zxid that the member must reach: the highest one on any member when a leader was first seen after the
     /// restart.
     target: Option<Zxid>,

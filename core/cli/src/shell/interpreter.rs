@@ -28,7 +28,7 @@ pub enum ShellControlFlow {
 
 /// How the shell formats its output, which depends on the destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ShellOutputMode {
+pub enum ShellOutputDestination {
     /// An interactive prompt. Output is formatted for a terminal, and connection state changes are printed too.
     Interactive,
     /// A terminal without a prompt, as for a one-shot command. Output is formatted for a terminal.
@@ -48,7 +48,7 @@ pub struct Shell {
     history_start: usize,
     /// The current znode, at which relative paths start. Empty after a `cd` has failed in a script.
     directory: String,
-    mode: ShellOutputMode,
+    mode: ShellOutputDestination,
 }
 
 impl Shell {
@@ -61,7 +61,7 @@ impl Shell {
     pub fn open(
         options: ShellOptions,
         print_event: ShellEventPrintFn,
-        mode: ShellOutputMode,
+        mode: ShellOutputDestination,
     ) -> Result<Self, ShellError> {
         let client = options.connect_lazily()?;
         let watches = new_watches(&client, &print_event, mode, options.json, true);
@@ -160,7 +160,7 @@ impl Shell {
     /// Forgets the current znode after a failed `cd` in a script, and closes the session after a failed `connect`. The
     /// script continues, and a command such as `deleteall .` must not apply to the previous znode or ensemble.
     async fn on_failed_command(&mut self, name: &str) {
-        if self.mode == ShellOutputMode::Interactive {
+        if self.mode == ShellOutputDestination::Interactive {
             return;
         }
         if name.eq_ignore_ascii_case("cd") {
@@ -183,7 +183,7 @@ impl Shell {
         // as in `deleteall /jobs/$ID`, or in `cd /jobs/$ID` before `deleteall .`.
         if let Some(path) = &parsed.trimmed_path
             && (parsed.command.may_write() || matches!(parsed.command, ShellCommand::Cd { .. }))
-            && self.mode != ShellOutputMode::Interactive
+            && self.mode != ShellOutputDestination::Interactive
         {
             return Err(ShellError::usage(format_args!(
                 "{path}/ ends with a slash, so a name may be missing; remove the slash if you mean {path}"
@@ -208,7 +208,7 @@ impl Shell {
     }
 
     fn output_format(&self, json: bool) -> ShellOutputSettings {
-        let for_terminal = self.mode != ShellOutputMode::Raw;
+        let for_terminal = self.mode != ShellOutputDestination::Raw;
         let style = if for_terminal { TerminalStyle::for_stdout() } else { TerminalStyle::plain() };
         ShellOutputSettings { json: json || self.options.json, for_terminal, style }
     }
@@ -216,7 +216,7 @@ impl Shell {
     fn redo(&self, number: usize, out: ShellOutputWriter<'_>) -> Result<ParsedShellCommand, ShellError> {
         let missing = || ShellError::usage(format_args!("redo: there is no command {number}; `history` lists them"));
         let line = self.history_line(number).ok_or_else(missing)?;
-        if self.mode == ShellOutputMode::Interactive {
+        if self.mode == ShellOutputDestination::Interactive {
             writeln!(out, "{}", redact(line))?;
         }
         match parse_command(&words::split(line).map_err(ShellError::usage)?, &self.directory)? {
@@ -255,7 +255,7 @@ impl Shell {
                 Ok(())
             }
             // In a script, the path may be missing because a variable is unset, as in `cd $DIR` before `deleteall tmp`.
-            ShellCommand::Cd { path: None } if self.mode != ShellOutputMode::Interactive => {
+            ShellCommand::Cd { path: None } if self.mode != ShellOutputDestination::Interactive => {
                 Err(ShellError::usage("cd: a script must give a path; use `cd /` if you mean the root"))
             }
             ShellCommand::Cd { path } => {
@@ -273,7 +273,7 @@ impl Shell {
             ShellCommand::Connect { hosts } => self.reconnect(hosts.as_deref()).await,
             _ => {
                 let (client, watches, options) = (&self.client, &self.watches, &self.options);
-                let is_interactive = self.mode == ShellOutputMode::Interactive;
+                let is_interactive = self.mode == ShellOutputDestination::Interactive;
                 ShellCommandRunner { client, watches, options, format, is_interactive }.run(command, out).await?;
                 if let ShellCommand::Move { from, to } = command {
                     self.follow_move(from, to);
@@ -340,13 +340,13 @@ fn redact(line: &str) -> &str {
 fn new_watches(
     client: &Client,
     print_event: &ShellEventPrintFn,
-    mode: ShellOutputMode,
+    mode: ShellOutputDestination,
     json: bool,
     is_printing: bool,
 ) -> ShellWatches {
     let mut watches = ShellWatches::new(print_event.clone(), json);
     watches.set_printing(is_printing);
-    if mode == ShellOutputMode::Interactive {
+    if mode == ShellOutputDestination::Interactive {
         watches.add_states(client.states());
     }
     watches

@@ -46,7 +46,7 @@ use parser::parse_command;
 use style::TerminalStyle;
 
 pub use error::{ShellError, exit_code};
-pub use interpreter::{Shell, ShellControlFlow, ShellOutputMode};
+pub use interpreter::{Shell, ShellControlFlow, ShellOutputDestination};
 pub use login::PasswordLoginOptions;
 pub use options::{ShellOptions, accept_single_dashes};
 pub use output::ShellOutputWriter;
@@ -225,7 +225,8 @@ async fn run_line(
 /// Opens a shell for one-shot or piped use. Watch events go to standard output. Connection state changes are not
 /// printed, because the affected commands report them.
 fn open_non_interactive(options: ShellOptions) -> Result<Shell, ShellError> {
-    let mode = if std::io::stdout().is_terminal() { ShellOutputMode::Terminal } else { ShellOutputMode::Raw };
+    let mode =
+        if std::io::stdout().is_terminal() { ShellOutputDestination::Terminal } else { ShellOutputDestination::Raw };
     let print_event = |text: String| {
         // If the pipe is closed, the next command's write detects it.
         let _ = std::io::stdout().write_all(text.as_bytes());

@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use super::complete::ShellCompleter;
 use super::connect::report_outages;
 use super::error::ShellError;
-use super::interpreter::{MAX_HISTORY_LEN, Shell, ShellControlFlow, ShellOutputMode, has_credentials};
+use super::interpreter::{MAX_HISTORY_LEN, Shell, ShellControlFlow, ShellOutputDestination, has_credentials};
 use super::options::ShellOptions;
 use super::parser::parse_command;
 use super::prompt_printer::ShellBackgroundPrinter;
@@ -42,7 +42,7 @@ pub(super) fn run(options: ShellOptions, style: TerminalStyle, runtime: &Handle)
     let send = printer.sender();
     let print_event = Arc::new(move |text: String| send(style.event(&text)));
     let _entered = runtime.enter();
-    let mut shell = Shell::open(options, print_event, ShellOutputMode::Interactive)?;
+    let mut shell = Shell::open(options, print_event, ShellOutputDestination::Interactive)?;
     let history = history_file();
     if let Some(file) = &history {
         // The history file does not exist on the first run.

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use menagerie_core::inspect::activity::{
-    ContendedLockStatus, IdentityTrafficReport, MemberReport, PathTrafficReport, SessionTrafficReport, SlowRequest,
+    ContendedLockStatus, IdentityTrafficEntry, MemberReport, PathTrafficEntry, SessionTrafficEntry, SlowRequest,
     TrafficRankings,
 };
 use menagerie_core::inspect::diagnosis::{self, DiagnosticFinding, MemberDiagnosisInput, MemberQueryOutcome};
@@ -32,9 +32,9 @@ pub(super) struct EnsembleOverview<'a> {
     pub(super) notes: Vec<String>,
     pub(super) members: &'a [PolledMemberStatus],
     window: TrafficRankingPeriod,
-    pub(super) clients: Vec<ReportItemWithMemberId<&'a SessionTrafficReport>>,
-    pub(super) identities: Vec<IdentityTrafficReport>,
-    pub(super) paths: Vec<PathTrafficReport>,
+    pub(super) clients: Vec<ReportItemWithMemberId<&'a SessionTrafficEntry>>,
+    pub(super) identities: Vec<IdentityTrafficEntry>,
+    pub(super) paths: Vec<PathTrafficEntry>,
     /// The slow requests of all members, newest first.
     pub(super) slow_requests: Vec<ReportItemWithMemberId<&'a SlowRequest>>,
     pub(super) locks: Vec<ContendedLockStatus>,
@@ -69,7 +69,7 @@ impl<'a> EnsembleOverview<'a> {
             members,
             window,
             clients,
-            identities: IdentityTrafficReport::merge(rankings.iter().flat_map(|ranking| &ranking.identities)),
+            identities: IdentityTrafficEntry::merge(rankings.iter().flat_map(|ranking| &ranking.identities)),
             paths: merge_paths(paths),
             slow_requests,
             locks: diagnosis::merge_locks(&reports),
@@ -89,11 +89,11 @@ impl<'a> EnsembleOverview<'a> {
 
 /// Adds up the members' rates for each path, and sorts the paths by requests plus watch events. The other fields come
 /// from the busiest entry, except that a writer with a known address is preferred.
-fn merge_paths(mut entries: Vec<PathTrafficReport>) -> Vec<PathTrafficReport> {
+fn merge_paths(mut entries: Vec<PathTrafficEntry>) -> Vec<PathTrafficEntry> {
     let by_weight =
-        |a: &PathTrafficReport, b: &PathTrafficReport| b.rates.messages_per_s().total_cmp(&a.rates.messages_per_s());
+        |a: &PathTrafficEntry, b: &PathTrafficEntry| b.rates.messages_per_s().total_cmp(&a.rates.messages_per_s());
     entries.sort_by(by_weight);
-    let mut merged: Vec<PathTrafficReport> = Vec::new();
+    let mut merged: Vec<PathTrafficEntry> = Vec::new();
     for entry in entries {
         if let Some(sum) = merged.iter_mut().find(|sum| sum.path == entry.path && sum.is_subtree == entry.is_subtree) {
             sum.rates += entry.rates;

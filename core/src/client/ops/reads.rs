@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::client::call::{Call, ReplyDecoder, missing_is_none};
 use crate::client::error::ClientErrorCause;
 use crate::client::handle::UnencodedClientRequest;
-use crate::client::session::request::{EmptyRecord, SessionControlRequestKind, WatchKind};
+use crate::client::session::request::{ClientControlRequestKind, EmptyRecord, WatchKind};
 use crate::client::{Client, Error, OneshotWatch};
 use crate::wire::jute::Encode;
 use crate::wire::proto::{
@@ -40,7 +40,7 @@ impl Client {
     /// Like `exists("/")`, but marks the request as the client's own, so that it does not count as a queued call when
     /// the client is dropped.
     pub(in crate::client) fn check_chroot(&self) -> Call<Option<Stat>> {
-        let (op, special) = (OpCode::Exists, Some(SessionControlRequestKind::ChrootCheck));
+        let (op, special) = (OpCode::Exists, Some(ClientControlRequestKind::ChrootCheck));
         let record = WatchableReadRequest { path: self.complete_path("/"), watch: false };
         self.submit(UnencodedClientRequest { op, write: false, special, path: "/", record, watch: None }, DECODE_EXISTS)
     }

@@ -8,7 +8,7 @@ use crate::client::call::{Call, ReplyDecodeContext};
 use crate::client::created::CreatedNode;
 use crate::client::error::ClientErrorCause;
 use crate::client::handle::UnencodedClientRequest;
-use crate::client::session::request::{RawCallResult, SessionControlRequestKind, WatchKind, encode_frame};
+use crate::client::session::request::{ClientControlRequestKind, RawCallResult, WatchKind, encode_frame};
 use crate::client::{Client, CreateOptions, Error, MultiOpOutcome, PersistentWatch, Version};
 use crate::wire::proto::{
     AddWatchRequest, AuthPacket, Create2Response, MultiRequest, PathVersionRequest, SetAclRequest, SetDataRequest,
@@ -124,7 +124,7 @@ impl Client {
             return Call::failed(error);
         }
         let session = self.inner.chain.add_auth(self.bound.as_ref(), (scheme.to_owned(), credentials));
-        let special = Some(SessionControlRequestKind::Auth);
+        let special = Some(ClientControlRequestKind::Auth);
         self.submit_to(
             &session,
             UnencodedClientRequest { op: OpCode::Auth, write: false, special, path: "", record, watch: None },

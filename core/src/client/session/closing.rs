@@ -10,9 +10,9 @@
 use bytes::{Bytes, BytesMut};
 
 use super::request::{
-    ApplicationWatchSink, CallResponder, EmptyRecord, SessionControlRequestKind, TimeSinceSessionStart, UnsentRequest,
+    ApplicationWatchSink, CallResponder, ClientControlRequestKind, EmptyRecord, TimeSinceSessionStart, UnsentRequest,
 };
-use super::{ClientSessionStateMachine, ClientSideConnectionPhase, CreatedOrAdoptedSession};
+use super::{ClientSessionStateMachine, ClientSideConnectionPhase, CreatedOrResumedSession};
 use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
 use crate::client::error::unavailable::format_failures;
@@ -131,7 +131,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
 
     /// Returns whether the client is resuming a session and has not connected yet.
     fn is_resume_pending(&self) -> bool {
-        self.origin == CreatedOrAdoptedSession::Resumed && self.connections == 0
+        self.origin == CreatedOrResumedSession::Resumed && self.connections == 0
     }
 
     /// Returns whether the ensemble may still hold the session. A session created on a read-only server ends with its
@@ -180,5 +180,5 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
 
 /// Returns a `closeSession` request.
 pub(super) fn close_request<T, W>() -> UnsentRequest<T, W> {
-    UnsentRequest::new(OpCode::CloseSession, false, Some(SessionControlRequestKind::Close), &EmptyRecord)
+    UnsentRequest::new(OpCode::CloseSession, false, Some(ClientControlRequestKind::Close), &EmptyRecord)
 }

@@ -7,11 +7,11 @@ use bytes::Bytes;
 
 use super::closing::close_request;
 use super::outage::ConnectionOutageState;
-use super::request::{ApplicationWatchSink, CallResponder, SessionControlRequestKind, TimeSinceSessionStart};
+use super::request::{ApplicationWatchSink, CallResponder, ClientControlRequestKind, TimeSinceSessionStart};
 use super::server_switch::ReadWriteServerSearch;
 use super::watch_table::WatchRegistrationOutcome;
 use super::{
-    ClientSessionStateMachine, ClientSideConnectionPhase, CreatedOrAdoptedSession, MAX_BACKOFF, MIN_BACKOFF,
+    ClientSessionStateMachine, ClientSideConnectionPhase, CreatedOrResumedSession, MAX_BACKOFF, MIN_BACKOFF,
     PendingPingAuthAndRewatchRequests, SessionOutput, backoff, rewatch,
 };
 use crate::client::error::ClientErrorCause;
@@ -271,7 +271,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         self.set_state(if read_only { SessionState::ConnectedReadOnly } else { SessionState::Connected });
         // A server that requires authentication answers the handshake of a reconnect or a resume at once, but renews
         // the session only once it has the owner's credentials. So only a later reply extends `valid_until`.
-        let is_new = !is_reconnect && self.origin == CreatedOrAdoptedSession::New;
+        let is_new = !is_reconnect && self.origin == CreatedOrResumedSession::New;
         if self.can_extend_validity() && is_new {
             self.valid_until = Some(sent_at + self.timeout);
         }
@@ -346,7 +346,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
                 // The session is disconnected, so there is no server watch to remove.
                 self.watches.resolve_pending(watch, WatchRegistrationOutcome::NotSet);
             }
-            if lost.special == Some(SessionControlRequestKind::Close) && !self.is_ended() {
+            if lost.special == Some(ClientControlRequestKind::Close) && !self.is_ended() {
                 self.pending.enqueue(close_request());
             }
             let unknown = || ClientErrorCause::ConnectionLoss { may_have_applied: true, reason: reason.clone() };

@@ -55,7 +55,7 @@ use closing::ClientSessionClosingState;
 use login::ClientSaslLoginState;
 use pending::UnsentAndOutstandingRequests;
 use request::{
-    ApplicationWatchSink, CallResponder, EmptyRecord, RawCallResult, SessionCommand, SessionControlRequestKind,
+    ApplicationWatchSink, CallResponder, ClientControlRequestKind, EmptyRecord, RawCallResult, SessionCommand,
     TimeSinceSessionStart, UnsentRequest, WatchRegistration, append_frame, encode_frame,
 };
 use watch_table::{ClientWatchTable, UnneededServerWatch, WatchRegistrationOutcome};
@@ -179,7 +179,7 @@ pub(super) struct ClientSessionStateMachine<T, W> {
     /// The session ID, or 0 until a server assigns one.
     id: i64,
     password: [u8; PASSWORD_LENGTH],
-    origin: CreatedOrAdoptedSession,
+    origin: CreatedOrResumedSession,
     /// Whether the whole ensemble knows the session. False until a new session is established, and for a session
     /// created on a read-only server.
     is_global: bool,
@@ -230,7 +230,7 @@ pub(super) struct ClientSessionStateMachine<T, W> {
 
 /// Whether this client creates the session, or resumes the session of another client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum CreatedOrAdoptedSession {
+enum CreatedOrResumedSession {
     New,
     Resumed,
 }
@@ -304,7 +304,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             connection_state: ClientSideConnectionPhase::Waiting { until: now + delay },
             id: resume.map_or(0, |resume| resume.id),
             password: resume.map_or([0; PASSWORD_LENGTH], |resume| resume.password),
-            origin: if resume.is_some() { CreatedOrAdoptedSession::Resumed } else { CreatedOrAdoptedSession::New },
+            origin: if resume.is_some() { CreatedOrResumedSession::Resumed } else { CreatedOrResumedSession::New },
             is_global: resume.is_some(),
             timeout: session_timeout,
             requested_timeout: session_timeout,
@@ -373,7 +373,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             let mut dropped = Vec::new();
             while out.len() < BATCH_BYTES && self.switch_deadline.is_none() {
                 let Some(request) = self.pending.next(&mut dropped) else { break };
-                if request.special == Some(SessionControlRequestKind::Auth) {
+                if request.special == Some(ClientControlRequestKind::Auth) {
                     request.responder.iter().for_each(|responder| responder.sent(xid::AUTH));
                     append_frame(out, &request.frame, xid::AUTH);
                     let start = out.len() - request.frame.len();
@@ -576,7 +576,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             && self.closing.is_none()
         {
             let record = CheckOrRemoveWatchesRequest { path: path.to_string(), kind: kind.code() };
-            let special = Some(SessionControlRequestKind::RemoveWatch);
+            let special = Some(ClientControlRequestKind::RemoveWatch);
             self.pending.enqueue(UnsentRequest::new(OpCode::RemoveWatches, false, special, &record));
         }
     }

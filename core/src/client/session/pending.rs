@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use bytes::BytesMut;
 
 use super::request::{
-    CallResponder, SessionControlRequestKind, TimeSinceSessionStart, UnsentRequest, WatchRegistration, append_frame,
+    CallResponder, ClientControlRequestKind, TimeSinceSessionStart, UnsentRequest, WatchRegistration, append_frame,
 };
 
 /// Factor by which the queue must grow before `sweep` scans it again for cancelled requests.
@@ -31,7 +31,7 @@ pub(crate) struct OutstandingRequest<T, W> {
     /// When the request was handed to the socket, or slightly earlier.
     pub(crate) sent_at: TimeSinceSessionStart,
     pub(crate) write: bool,
-    pub(crate) special: Option<SessionControlRequestKind>,
+    pub(crate) special: Option<ClientControlRequestKind>,
     pub(crate) responder: Option<T>,
     pub(crate) watch: Option<WatchRegistration<W>>,
 }
@@ -59,7 +59,7 @@ impl<T: CallResponder, W> UnsentAndOutstandingRequests<T, W> {
     /// Returns whether any unsent request is a call that the application made and has not cancelled.
     pub(crate) fn has_queued_application_call(&self) -> bool {
         self.queued.iter().any(|request| {
-            matches!(request.special, None | Some(SessionControlRequestKind::Auth)) && !request.is_abandoned()
+            matches!(request.special, None | Some(ClientControlRequestKind::Auth)) && !request.is_abandoned()
         })
     }
 
@@ -114,7 +114,7 @@ impl<T: CallResponder, W> UnsentAndOutstandingRequests<T, W> {
     /// Takes all outstanding requests, oldest first, after a connection loss. Also discards queued watch removals,
     /// which applied only to that connection.
     pub(crate) fn take_outstanding(&mut self) -> VecDeque<OutstandingRequest<T, W>> {
-        self.queued.retain(|request| request.special != Some(SessionControlRequestKind::RemoveWatch));
+        self.queued.retain(|request| request.special != Some(ClientControlRequestKind::RemoveWatch));
         std::mem::take(&mut self.outstanding)
     }
 
@@ -164,9 +164,7 @@ mod tests {
         fn complete(self, _result: RawCallResult) {}
     }
 
-    fn request(
-        special: Option<SessionControlRequestKind>,
-    ) -> (UnsentRequest<FakeCallResponder, ()>, FakeCallResponder) {
+    fn request(special: Option<ClientControlRequestKind>) -> (UnsentRequest<FakeCallResponder, ()>, FakeCallResponder) {
         let flag = FakeCallResponder::default();
         let mut request = UnsentRequest::new(OpCode::Sync, false, special, &EmptyRecord);
         request.responder = Some(flag.clone());
@@ -222,7 +220,7 @@ mod tests {
         let mut pending = UnsentAndOutstandingRequests::new();
         pending.enqueue(request(None).0);
         write_all(&mut pending);
-        pending.enqueue(request(Some(SessionControlRequestKind::RemoveWatch)).0);
+        pending.enqueue(request(Some(ClientControlRequestKind::RemoveWatch)).0);
         pending.enqueue(request(None).0);
         assert_eq!(pending.take_outstanding().len(), 1);
         assert_eq!(pending.drain_queued().len(), 1);

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::pending::OutstandingRequest;
 use super::request::{
-    ApplicationWatchSink, CallResponder, RawCallResult, SessionControlRequestKind, TimeSinceSessionStart, WatchKind,
+    ApplicationWatchSink, CallResponder, ClientControlRequestKind, RawCallResult, TimeSinceSessionStart, WatchKind,
 };
 use super::watch_table::WatchRegistrationOutcome;
 use super::{ClientSessionStateMachine, ClientSideConnectionPhase};
@@ -119,9 +119,9 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             self.remove_from_server(removal);
         }
         match request.special {
-            Some(SessionControlRequestKind::Close) => return self.on_close_reply(code),
+            Some(ClientControlRequestKind::Close) => return self.on_close_reply(code),
             // An error is harmless here: the server does not have the watch, or does not support `removeWatches`.
-            Some(SessionControlRequestKind::RemoveWatch) if err != 0 => {
+            Some(ClientControlRequestKind::RemoveWatch) if err != 0 => {
                 tracing::debug!(%code, "watch not removed from the server");
             }
             _ => {}

@@ -66,7 +66,7 @@ pub(crate) struct UnsentRequest<T, W> {
     pub(crate) write: bool,
     /// Marks credentials, a watch removal, the chroot check or `closeSession`, for which the session has separate rules
     /// on a reply or a disconnect. `None` for all other requests.
-    pub(crate) special: Option<SessionControlRequestKind>,
+    pub(crate) special: Option<ClientControlRequestKind>,
     /// Receives the result. `None` for the session's internal requests.
     pub(crate) responder: Option<T>,
     /// The watch to register if the request succeeds, or if an `exists` finds no znode.
@@ -75,7 +75,7 @@ pub(crate) struct UnsentRequest<T, W> {
 
 /// The kinds of request that manage the client's session. The session handles them differently from znode operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SessionControlRequestKind {
+pub(crate) enum ClientControlRequestKind {
     /// Credentials, which use a reserved xid and are resent on every connection.
     Auth,
     /// A watch removal, which is valid only on the current connection.
@@ -123,7 +123,7 @@ impl<T, W> UnsentRequest<T, W> {
     pub(crate) fn new(
         op: OpCode,
         write: bool,
-        special: Option<SessionControlRequestKind>,
+        special: Option<ClientControlRequestKind>,
         record: &impl Encode,
     ) -> Self {
         UnsentRequest { frame: encode_frame(0, op, record), write, special, responder: None, watch: None }
@@ -134,7 +134,7 @@ impl<T: CallResponder, W> UnsentRequest<T, W> {
     /// Returns whether the caller has dropped or cancelled the call, so that it need not be sent. Credentials are
     /// always sent, because the client has already stored them for its later sessions.
     pub(crate) fn is_abandoned(&self) -> bool {
-        self.special != Some(SessionControlRequestKind::Auth)
+        self.special != Some(ClientControlRequestKind::Auth)
             && self.responder.as_ref().is_some_and(CallResponder::is_abandoned)
     }
 }

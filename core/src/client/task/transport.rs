@@ -88,7 +88,7 @@ struct SessionDriver {
     /// Total system sleep that `start` has already been adjusted for.
     slept: Duration,
     connector: ServerConnector,
-    stream_state: ClientTransportState,
+    stream_state: SessionConnectionState,
     /// The attempts to other hosts that continue during a handshake, in case it fails. Empty at all other times.
     spare_attempts: Vec<ConnectAttempt>,
     out: BytesMut,
@@ -111,7 +111,7 @@ enum FourLetterProbeResult {
 }
 
 /// The session task's connection to a server.
-enum ClientTransportState {
+enum SessionConnectionState {
     /// Not connected. Holds the attempts in progress, oldest first.
     Down(Vec<ConnectAttempt>),
     Open(ClientTransportStream),
@@ -176,7 +176,7 @@ impl SessionDriver {
             renewal,
             successor: None,
             start: Instant::now(),
-            stream_state: ClientTransportState::Down(Vec::new()),
+            stream_state: SessionConnectionState::Down(Vec::new()),
             spare_attempts: Vec::new(),
             out: BytesMut::new(),
             input: BytesMut::new(),
@@ -313,13 +313,13 @@ impl SessionDriver {
         };
         let attempt = ConnectAttempt { host, opening: Box::pin(opening), outcome: None };
         match &mut self.stream_state {
-            ClientTransportState::Down(attempts) => {
+            SessionConnectionState::Down(attempts) => {
                 if attempts.len() >= MAX_PARALLEL_ATTEMPTS {
                     drop(attempts.remove(PROTECTED_ATTEMPTS));
                 }
                 attempts.push(attempt);
             }
-            ClientTransportState::Open(_) => self.stream_state = ClientTransportState::Down(vec![attempt]),
+            SessionConnectionState::Open(_) => self.stream_state = SessionConnectionState::Down(vec![attempt]),
         }
     }
 
@@ -354,7 +354,7 @@ impl SessionDriver {
     /// Fetches the next batch from the session once the previous one is written.
     fn fill_write_buffer(&mut self) {
         if self.out.is_empty()
-            && matches!(self.stream_state, ClientTransportState::Open(_))
+            && matches!(self.stream_state, SessionConnectionState::Open(_))
             && self.session.wants_to_transmit()
         {
             let now = self.now();
@@ -383,8 +383,8 @@ impl SessionDriver {
                 self.shared.host.lock().clone_from(&host.host);
                 self.server = stream.peer();
                 self.connector.previous = self.server;
-                let previous = std::mem::replace(&mut self.stream_state, ClientTransportState::Open(stream));
-                if let ClientTransportState::Down(mut attempts) = previous {
+                let previous = std::mem::replace(&mut self.stream_state, SessionConnectionState::Open(stream));
+                if let SessionConnectionState::Down(mut attempts) = previous {
                     // Keep the attempts to other hosts in case this handshake fails. Cancel any to the same host: if
                     // it hangs, each of them would cost another handshake timeout.
                     attempts.retain(|attempt| attempt.host != host);
@@ -417,7 +417,7 @@ impl SessionDriver {
     }
 
     fn disconnect(&mut self) {
-        self.stream_state = ClientTransportState::Down(std::mem::take(&mut self.spare_attempts));
+        self.stream_state = SessionConnectionState::Down(std::mem::take(&mut self.spare_attempts));
         self.server = None;
         self.out.clear();
         self.input.clear();
@@ -433,8 +433,8 @@ impl Drop for SessionDriver {
         while let Ok(command) = self.commands.try_recv() {
             self.session.handle(self.now(), command);
         }
-        let stream_state = std::mem::replace(&mut self.stream_state, ClientTransportState::Down(Vec::new()));
-        if let ClientTransportState::Open(stream) = stream_state
+        let stream_state = std::mem::replace(&mut self.stream_state, SessionConnectionState::Down(Vec::new()));
+        if let SessionConnectionState::Open(stream) = stream_state
             && self.session.write_final_close(self.now(), &mut self.out)
         {
             // If the write fails, the session expires instead.
@@ -457,16 +457,16 @@ impl Drop for SessionDriver {
     }
 }
 
-impl ClientTransportState {
+impl SessionConnectionState {
     /// Waits until a connection attempt completes, part of `out` is written, or bytes are read into `input`. Cancel
     /// safe.
     async fn next_event(&mut self, out: &[u8], input: &mut BytesMut) -> SessionIoEvent {
         match self {
-            ClientTransportState::Down(attempts) => match next_completed(attempts).await {
+            SessionConnectionState::Down(attempts) => match next_completed(attempts).await {
                 (host, Ok(opened)) => SessionIoEvent::Connected(host, opened),
                 (host, Err(error)) => SessionIoEvent::ConnectFailed(host, error),
             },
-            ClientTransportState::Open(stream) => {
+            SessionConnectionState::Open(stream) => {
                 if input.capacity() - input.len() < MIN_READ_BUFFER_SPACE {
                     input.reserve(READ_BUFFER_BYTES);
                 }
@@ -528,7 +528,7 @@ mod tests {
     #[tokio::test]
     async fn zero_length_write_fails_the_connection() {
         let full = Cursor::new(Box::<[u8]>::default());
-        let mut stream_state = ClientTransportState::Open(ClientTransportStream::Other(Box::new(full)));
+        let mut stream_state = SessionConnectionState::Open(ClientTransportStream::Other(Box::new(full)));
         let event = stream_state.next_event(b"request", &mut BytesMut::new()).await;
         assert!(matches!(event, SessionIoEvent::Failed(error) if error.kind() == io::ErrorKind::WriteZero));
     }

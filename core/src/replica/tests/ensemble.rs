@@ -817,22 +817,22 @@ fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
 /// A member slows down its own heavy client because of a light client of another member.
 #[test]
 fn writes_through_other_members_count_as_load() {
-    use crate::replica::fairness::{ClientWriteDispatchDecision, InflightWriteCostBudget};
+    use crate::replica::fairness::{InflightWriteCostBudget, WriteFairnessDecision};
     let EnsembleWithSession { mut ensemble, leader, follower, session } = session_on_leader();
     let admit = |member: &TestReplica| {
         let mut window = InflightWriteCostBudget::default();
         window.add(1, 0);
         window.admit(member.shared.load(), session + 1, 1_000, member.replica.now.monotonic_ms)
     };
-    assert_eq!(admit(&ensemble.members[&follower]), ClientWriteDispatchDecision::Now);
+    assert_eq!(admit(&ensemble.members[&follower]), WriteFairnessDecision::Now);
     ensemble.call(leader, CONN, session, OpCode::Create, &create("/a", 0));
-    assert_eq!(admit(&ensemble.members[&follower]), ClientWriteDispatchDecision::AfterReply);
+    assert_eq!(admit(&ensemble.members[&follower]), WriteFairnessDecision::AfterReply);
 }
 
 /// Regression test: a recursive delete that failed after its walk counted as a small write, so it was never paused.
 #[test]
 fn failed_recursive_delete_pauses_the_next_huge_request() {
-    use crate::replica::fairness::{ClientWriteDispatchDecision, InflightWriteCostBudget};
+    use crate::replica::fairness::{InflightWriteCostBudget, WriteFairnessDecision};
     use crate::wire::proto::RemoveRecursiveRequest;
     for (is_on_leader, limit, is_paused) in [(true, i32::MAX, true), (false, i32::MAX, true), (false, 100, false)] {
         let mut ensemble = ReplicaTestEnsemble::new();
@@ -854,7 +854,7 @@ fn failed_recursive_delete_pauses_the_next_huge_request() {
         let (cost, now_ms) =
             (InflightWriteCostBudget::min_cost(OpCode::Multi, &multi.to_bytes()), member.replica.now.monotonic_ms);
         let admission = InflightWriteCostBudget::default().admit(member.shared.load(), greedy, cost, now_ms);
-        let has_pause = matches!(admission, ClientWriteDispatchDecision::At(_));
+        let has_pause = matches!(admission, WriteFairnessDecision::At(_));
         assert_eq!(has_pause, is_paused, "{is_on_leader} {limit}: {admission:?}");
     }
 }

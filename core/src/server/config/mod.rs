@@ -39,10 +39,10 @@ pub use tracking::ActivityTrackingConfig;
 #[doc(hidden)]
 pub const DEFAULT_CLIENT_PORT: u16 = 2181;
 
-/// Settings for communication between ensemble members. A standalone server ignores them.
+/// The settings that apply only to ensemble members. A standalone server ignores them.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(clippy::struct_excessive_bools, reason = "independent zoo.cfg flags")]
-pub struct QuorumProtocolConfig {
+pub struct QuorumPeerSettings {
     /// `quorumListenOnAllIPs`: listen on all interfaces instead of the addresses in this server's `server.N` line.
     pub listen_on_all_ips: bool,
     /// `multiAddress.enabled`: allow members to have and advertise several addresses.
@@ -85,7 +85,7 @@ pub struct QuorumProtocolConfig {
     pub max_concurrent_diff_syncs: u32,
 }
 
-impl Default for QuorumProtocolConfig {
+impl Default for QuorumPeerSettings {
     fn default() -> Self {
         Self {
             listen_on_all_ips: false,

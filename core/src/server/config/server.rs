@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::sasl::ServerSaslConfig;
 use super::{
     ActivityTrackingConfig, AdminConfig, AuditConfig, AuthConfig, ConfigError, ConfigWarning, DEFAULT_CLIENT_PORT,
-    FourLetterWhitelist, KnownProxyAddresses, PurgeInterval, QuorumProtocolConfig, ServerTlsConfig,
-    SnapshotCompression, ThrottleConfig,
+    FourLetterWhitelist, KnownProxyAddresses, PurgeInterval, QuorumPeerSettings, ServerTlsConfig, SnapshotCompression,
+    ThrottleConfig,
 };
 use crate::storage::DEFAULT_MAX_ENTRY_BYTES;
 use crate::wire::ensemble::EnsembleConfig;
@@ -159,7 +159,7 @@ pub struct ServerConfig {
     /// not set.
     pub sync_limit_ticks: Option<u32>,
     /// Settings for communication between ensemble members.
-    pub quorum: QuorumProtocolConfig,
+    pub quorum: QuorumPeerSettings,
     /// `ssl.*`, `ssl.quorum.*` and the keys that enable TLS on each port.
     pub tls: ServerTlsConfig,
     /// `admin.*`, `metricsProvider.*`: the admin HTTP server and its optional separate metrics port.
@@ -233,7 +233,7 @@ impl Default for ServerConfig {
             ensemble: None,
             init_limit_ticks: None,
             sync_limit_ticks: None,
-            quorum: QuorumProtocolConfig::default(),
+            quorum: QuorumPeerSettings::default(),
             tls: ServerTlsConfig::default(),
             admin: AdminConfig::default(),
             warnings: Vec::new(),

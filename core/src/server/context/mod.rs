@@ -55,7 +55,7 @@ pub(crate) struct ServerContext {
     pub(super) write_throttle: WriteThrottle,
     pub(super) large_requests: Arc<LargeRequestLimiter>,
     pub(super) connect_requests: ConnectRequestThrottle,
-    pub(super) actions: actions::SharedOperatorActionState,
+    pub(super) actions: actions::ServerOperatorActionState,
     /// The mask set by `stmk`. It has no effect on logging.
     pub(super) trace_mask: AtomicI64,
     pub(super) stop: CancellationToken,

@@ -23,9 +23,9 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval after a check that could not recreate the files.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The results of the [`MissingDataFileCheck`], which the disk thread shares with the threads that repair the damage.
+/// The results of the [`MissingDataFileMonitor`], which the disk thread shares with the threads that repair the damage.
 #[derive(Default)]
-pub(crate) struct MissingDataFileCheckState {
+pub(crate) struct MissingDataFileMonitorState {
     /// The number of checks that found something missing.
     pub(super) found: AtomicU64,
     /// The value that `found` had at the start of the last scrub or final snapshot that ended with intact files.
@@ -43,7 +43,7 @@ pub(crate) struct MissingDataFileCheckState {
     pub(super) locks: Mutex<BTreeMap<DirDeviceAndInode, DirLock>>,
 }
 
-impl MissingDataFileCheckState {
+impl MissingDataFileMonitorState {
     /// Returns whether a data file or directory was missing since the last successful scrub or final snapshot.
     pub(crate) fn is_unrepaired(&self) -> bool {
         self.found.load(Ordering::Acquire) > self.scrubbed.load(Ordering::Acquire)
@@ -68,8 +68,8 @@ type DirDeviceAndInode = (u64, u64);
 
 /// The disk thread's periodic check for data files and directories that were deleted, moved or replaced while the
 /// server runs.
-pub(crate) struct MissingDataFileCheck {
-    status: Arc<MissingDataFileCheckState>,
+pub(crate) struct MissingDataFileMonitor {
+    status: Arc<MissingDataFileMonitorState>,
     /// `dataDir` and `dataLogDir`.
     parents: [PathBuf; 2],
     /// The device and inode at startup of `dataDir`, `dataLogDir` and the `version-2` in each. These directories stay
@@ -87,8 +87,8 @@ pub(crate) struct MissingDataFileCheck {
     next_check: Instant,
 }
 
-impl MissingDataFileCheck {
-    pub(crate) fn new(config: &ServerConfig, status: Arc<MissingDataFileCheckState>) -> Self {
+impl MissingDataFileMonitor {
+    pub(crate) fn new(config: &ServerConfig, status: Arc<MissingDataFileMonitorState>) -> Self {
         let parents = [config.data_dir.clone(), config.data_log_dir.clone()];
         let original = with_version_dirs(&parents).map(|dir| id_of(&dir).ok());
         let (snapshot_dir, id_file) = (version_dir(&config.data_dir), config.data_dir.join("myid"));
@@ -96,7 +96,7 @@ impl MissingDataFileCheck {
         status.markers.lock().extend(existing);
         let my_id = config.server_id.filter(|_| config.is_distributed() && id_file.exists()).map(|id| (id_file, id));
         let next_check = Instant::now() + CHECK_INTERVAL;
-        MissingDataFileCheck {
+        MissingDataFileMonitor {
             status,
             parents,
             original,

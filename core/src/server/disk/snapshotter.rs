@@ -8,7 +8,7 @@ use std::sync::{Arc, Condvar, PoisonError, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::missing::MissingDataFileCheckState;
+use super::missing::MissingDataFileMonitorState;
 use super::purge::{PurgeSchedule, SnapshotIntegrityChecker};
 use crate::nonpoison::Mutex;
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
@@ -29,7 +29,7 @@ const MAX_BACKOFF: Duration = Duration::from_mins(1);
 
 /// Writes snapshots of the shared tree.
 pub(crate) struct Snapshotter {
-    pub(crate) missing: Arc<MissingDataFileCheckState>,
+    pub(crate) missing: Arc<MissingDataFileMonitorState>,
     shared: Arc<SharedReplicaState>,
     metrics: Arc<ServerMetrics>,
     snapshot_dir: PathBuf,

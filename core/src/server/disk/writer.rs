@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::commits::CommittedZxidFileWriter;
-use super::missing::MissingDataFileCheck;
+use super::missing::MissingDataFileMonitor;
 use super::queue::{DiskTask, DiskTaskQueue, NonAppendDiskOperation, TxnLogBatch, take_prefix};
 use super::reclaim::DiskSpaceReclaimer;
 use super::snapshotter::Snapshotter;
@@ -61,7 +61,7 @@ pub(crate) struct DiskWriter {
     pub(crate) space: DiskSpaceBudget,
     pub(crate) reclaimer: DiskSpaceReclaimer,
     pub(crate) commits: CommittedZxidFileWriter,
-    pub(crate) missing: MissingDataFileCheck,
+    pub(crate) missing: MissingDataFileMonitor,
     pub(crate) snapshotter: Arc<Snapshotter>,
     /// An fsync that takes longer than this logs a warning.
     pub(crate) fsync_warn_threshold: Duration,
@@ -667,7 +667,7 @@ mod tests {
             reclaimer: DiskSpaceReclaimer::new(&config, &space, &shared, &metrics),
             space,
             commits: recovered.commits,
-            missing: MissingDataFileCheck::new(&config, Arc::clone(&snapshotter.missing)),
+            missing: MissingDataFileMonitor::new(&config, Arc::clone(&snapshotter.missing)),
             snapshotter: Arc::new(snapshotter),
             fsync_warn_threshold: Duration::MAX,
             sync_limit: Duration::ZERO,

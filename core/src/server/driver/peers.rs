@@ -15,7 +15,7 @@ use crate::server::config::dynamic_config::DynamicConfigFiles;
 use crate::server::context::stored_membership;
 use crate::server::context::throttle::WriteThrottle;
 use crate::server::disk::history::{LearnerLogReaders, LogRangeRequest};
-use crate::server::disk::missing::MissingDataFileCheckState;
+use crate::server::disk::missing::MissingDataFileMonitorState;
 use crate::server::disk::queue::NonAppendDiskOperation;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, EventLoopStoppedError};
 use crate::server::quorum::{LearnerSnapshotSource, QuorumTransport, ReceivedSnapshotStore};
@@ -96,7 +96,7 @@ impl ZabNetworkDriver {
         &mut self,
         output: zab::ZabOutput,
         shared: &Arc<SharedReplicaState>,
-        missing: &MissingDataFileCheckState,
+        missing: &MissingDataFileMonitorState,
     ) -> Result<(), EventLoopStoppedError> {
         match output {
             zab::ZabOutput::Notify { to, notification } => self.quorum.notify(to, &notification),
@@ -265,7 +265,7 @@ impl LearnerSnapshotSource for LearnerSyncSnapshot {
     }
 }
 
-/// Snapshots received from a leader, keyed by link. A link's entry is removed after the link has closed.
+/// Stores the snapshots received from a leader, by link. A link's entry is removed after the link has closed.
 pub(crate) struct DiskReceivedSnapshotStore {
     snapshot_dir: PathBuf,
     options: StorageRecoveryOptions,
@@ -337,12 +337,12 @@ mod tests {
     const LINK: QuorumLinkId = 7;
 
     /// A reader that yields a complete snapshot but closes the link while being read.
-    struct LinkClosingSnapshotReader<'a> {
+    struct LinkClosingTestReader<'a> {
         image: &'a [u8],
         store: &'a DiskReceivedSnapshotStore,
     }
 
-    impl Read for LinkClosingSnapshotReader<'_> {
+    impl Read for LinkClosingTestReader<'_> {
         fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
             self.store.close(LINK);
             self.image.read(into)
@@ -371,8 +371,7 @@ mod tests {
         assert_eq!(kept.zxid(), Zxid::new(1, 5));
         kept.discard();
 
-        let ended =
-            store.receive(LINK, Zxid::new(1, 5), &mut LinkClosingSnapshotReader { image: &image, store: &store });
+        let ended = store.receive(LINK, Zxid::new(1, 5), &mut LinkClosingTestReader { image: &image, store: &store });
         assert!(ended.is_err() && store.take(LINK).is_none());
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "the snapshot file is deleted");
     }

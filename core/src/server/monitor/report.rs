@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use crate::inspect::activity::{
-    ActivityReportClientInfo, DiskStatus, LearnerLag, MemberClientAddresses, MemberReport, PathTrafficReport,
+    ActivityReportClientInfo, DiskStatus, LearnerLag, MemberClientAddresses, MemberReport, PathTrafficEntry,
     ReportRedactionPolicy, TrafficRankings,
 };
 use crate::replica::TreeIntegrityStatus;
@@ -156,7 +156,7 @@ impl<'a> DiagnosticsViewerPermissions<'a> {
         }
         // `fold` replaces a path that the caller may not see with its nearest visible ancestor. Merge the entries that
         // end up with the same path. They are sorted by load, so the merged entry keeps the operation of the heaviest.
-        let mut paths: Vec<PathTrafficReport> = Vec::new();
+        let mut paths: Vec<PathTrafficEntry> = Vec::new();
         for mut entry in std::mem::take(&mut hitters.paths) {
             entry.is_subtree |= self.fold(&mut entry.path);
             if let Some(writer) = &mut entry.writer {

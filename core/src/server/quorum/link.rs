@@ -68,7 +68,7 @@ struct ReceivedQuorumPackets {
 
 /// Which side opened a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum QuorumLinkDirection {
+enum QuorumLinkInitiator {
     /// Opened by a learner, or by a peer that claims to be one.
     Accepted,
     /// Opened by this member, to its leader.
@@ -84,7 +84,7 @@ pub(super) async fn run(
     input: BytesMut,
     slot: Option<PortConnectionPermit>,
 ) -> io::Result<()> {
-    let direction = if slot.is_some() { QuorumLinkDirection::Accepted } else { QuorumLinkDirection::Dialled };
+    let initiator = if slot.is_some() { QuorumLinkInitiator::Accepted } else { QuorumLinkInitiator::Dialled };
     let unidentified = slot.map(|slot| (InboundPeerIdentity::of(&stream), slot));
     let (read, mut write) = security::split(stream);
     let max_queued_bytes = u32::try_from(shared.settings.max_packet_bytes).unwrap_or(u32::MAX >> 3).min(u32::MAX >> 3);
@@ -98,8 +98,8 @@ pub(super) async fn run(
         unidentified,
     };
     tokio::select! {
-        ended = reader.run(direction) => return ended,
-        ended = write_all(shared, link, &mut write, direction) => ended?,
+        ended = reader.run(initiator) => return ended,
+        ended = write_all(shared, link, &mut write, initiator) => ended?,
     }
     // Closing a socket with unread input resets the connection, and the peer may then lose the last packets. So discard
     // the input until the peer closes too, or until the caller's linger timeout. An error means that the peer is gone.
@@ -113,12 +113,12 @@ async fn write_all(
     shared: &QuorumTransportState,
     link: &QuorumLink,
     write: &mut PeerWriter,
-    direction: QuorumLinkDirection,
+    initiator: QuorumLinkInitiator,
 ) -> io::Result<()> {
     while let Some(item) = link.queue.next().await {
         match item {
             LinkSendQueueItem::Packets(packets) => {
-                write_packets(shared, link.id, &packets, write, direction).await?;
+                write_packets(shared, link.id, &packets, write, initiator).await?;
                 link.queue.recycle(packets);
             }
             LinkSendQueueItem::Snapshot(source) => write_snapshot(shared, link.id, source, write).await?,
@@ -134,12 +134,12 @@ async fn write_packets(
     link: QuorumLinkId,
     packets: &[u8],
     write: &mut PeerWriter,
-    direction: QuorumLinkDirection,
+    initiator: QuorumLinkInitiator,
 ) -> io::Result<()> {
     let mut last_report = Instant::now();
     for chunk in packets.chunks(WRITE_CHUNK_BYTES) {
         write.write_all(chunk).await?;
-        if direction == QuorumLinkDirection::Accepted && last_report.elapsed() >= LIVENESS_INTERVAL {
+        if initiator == QuorumLinkInitiator::Accepted && last_report.elapsed() >= LIVENESS_INTERVAL {
             last_report = Instant::now();
             (shared.inputs)(ZabInput::LinkActivity { link }.into());
         }
@@ -193,13 +193,13 @@ struct QuorumLinkReader<'a> {
 }
 
 impl QuorumLinkReader<'_> {
-    async fn run(&mut self, direction: QuorumLinkDirection) -> io::Result<()> {
+    async fn run(&mut self, initiator: QuorumLinkInitiator) -> io::Result<()> {
         // The connecting side identifies itself immediately. The Zab state machine enforces all later timeouts.
         let first = tokio::time::timeout(self.shared.settings.init_timeout, self.packets()).await;
         let mut batch = first.map_err(|_| io::Error::other("no packet received within initLimit"))??;
         while let Some(ReceivedQuorumPackets { packets, length, snapshot }) = batch {
             if snapshot.is_some()
-                && direction == QuorumLinkDirection::Accepted
+                && initiator == QuorumLinkInitiator::Accepted
                 && !self.link.has_requested_history.load(Ordering::Acquire)
             {
                 return Err(io::Error::other("a learner sent a snapshot"));

@@ -15,7 +15,7 @@ use super::metrics::{
     TrafficSamplingCategory,
 };
 use crate::inspect::activity::{
-    ActivityReportClientInfo, IdentityTrafficReport, PathTrafficReport, SessionTrafficReport, TrafficRankings,
+    ActivityReportClientInfo, IdentityTrafficEntry, PathTrafficEntry, SessionTrafficEntry, TrafficRankings,
     TrafficRates,
 };
 use crate::wire::path;
@@ -211,21 +211,21 @@ impl HeavyHitterSketch {
                 measures.map(|count| per_second(count, duration_ms));
             TrafficRates { requests_per_s, writes_per_s, bytes_per_s, watch_events_per_s }
         };
-        let clients = ranked(clients).map(|(_, entry)| SessionTrafficReport {
+        let clients = ranked(clients).map(|(_, entry)| SessionTrafficEntry {
             client: entry.client.as_deref().cloned().unwrap_or_default(),
             rates: rates(entry.measures),
             multis_per_s: per_second(entry.multis, duration_ms),
             op: entry.op(),
             path: entry.path(),
         });
-        let identities = ranked(identities).map(|(identity, entry)| IdentityTrafficReport {
+        let identities = ranked(identities).map(|(identity, entry)| IdentityTrafficEntry {
             identity: Some(identity),
             rates: rates(entry.measures),
             op: entry.op(),
             path: entry.path(),
         });
         let mut describe = |session: i64| known.get(&session).map_or_else(|| find_writer(session), |it| (**it).clone());
-        let paths = ranked(paths).map(|(path, entry)| PathTrafficReport {
+        let paths = ranked(paths).map(|(path, entry)| PathTrafficEntry {
             path: path.to_string(),
             is_subtree: entry.is_subtree,
             rates: rates(entry.measures),
@@ -429,7 +429,7 @@ mod tests {
         assert!(later < filled + filled / 4 && later < 2 << 20, "{filled} bytes, then {later}");
         for hitters in fixture.report() {
             assert_eq!(hot_paths(&hitters), [("/many", true), ("/one/hot", false)]);
-            let SessionTrafficReport { client, op, path, .. } = &hitters.clients[0];
+            let SessionTrafficEntry { client, op, path, .. } = &hitters.clients[0];
             assert_eq!(client.session.as_deref(), Some("0x1"));
             assert_eq!((op.as_str(), path.as_deref()), ("exists", Some("/one/hot")));
             assert_eq!(hitters.identities[0].identity.as_deref(), Some("sasl:user1"));
@@ -478,7 +478,7 @@ mod tests {
             fixture.end_second();
         }
         for hitters in fixture.report() {
-            let SessionTrafficReport { op, multis_per_s, .. } = &hitters.clients[0];
+            let SessionTrafficEntry { op, multis_per_s, .. } = &hitters.clients[0];
             assert_eq!((op.as_str(), *multis_per_s), ("getData", 3.0));
         }
     }

@@ -44,7 +44,7 @@ pub fn recent_entries(
     max_bytes: usize,
     max_entry_bytes: usize,
 ) -> Result<RecentTxnLogEntries, Error> {
-    let known_zxids = LogGapBoundaries::read(disk.as_ref(), snap_dir)?;
+    let known_zxids = SnapshotAndWatermarkZxids::read(disk.as_ref(), snap_dir)?;
     let mut collector =
         LogTailCollector { known_zxids, before: through, entries: VecDeque::new(), max_entries, max_bytes };
     for (first, path) in log_files(disk.as_ref(), log_dir)?.into_iter().rev() {
@@ -67,16 +67,16 @@ pub fn recent_entries(
 /// The zxids of all snapshots and watermarks. Where one lies between two epochs of the log, transactions may be
 /// missing.
 #[derive(Debug)]
-struct LogGapBoundaries {
+struct SnapshotAndWatermarkZxids {
     /// In ascending order.
     snapshots: Vec<Zxid>,
     watermarks: Vec<Zxid>,
 }
 
-impl LogGapBoundaries {
+impl SnapshotAndWatermarkZxids {
     fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Self, Error> {
         let snapshots = snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.zxid).collect();
-        Ok(LogGapBoundaries { snapshots, watermarks: DurableZxidWatermarks::read(disk, snap_dir)?.ends })
+        Ok(SnapshotAndWatermarkZxids { snapshots, watermarks: DurableZxidWatermarks::read(disk, snap_dir)?.ends })
     }
 
     /// Returns whether no transaction is missing between the adjacent log entries `before` and `next`.
@@ -152,7 +152,7 @@ impl DiffSyncLogFileTail {
 /// for older files.
 #[derive(Debug)]
 struct LogTailCollector {
-    known_zxids: LogGapBoundaries,
+    known_zxids: SnapshotAndWatermarkZxids,
     before: Zxid,
     entries: VecDeque<(Zxid, Bytes)>,
     max_entries: usize,
@@ -213,7 +213,7 @@ fn predecessor(zxid: Zxid) -> Option<Zxid> {
 #[derive(Debug)]
 pub struct LogRangeIterator {
     log: LogIterator,
-    known_zxids: LogGapBoundaries,
+    known_zxids: SnapshotAndWatermarkZxids,
     /// The entry that precedes the range, if it is in the log.
     start: Option<(Zxid, Bytes)>,
     pending: Option<(Zxid, Bytes)>,
@@ -235,7 +235,7 @@ pub fn log_range(
     through: Zxid,
     max_entry_bytes: usize,
 ) -> Result<LogRangeIterator, Error> {
-    let known_zxids = LogGapBoundaries::read(disk.as_ref(), snap_dir)?;
+    let known_zxids = SnapshotAndWatermarkZxids::read(disk.as_ref(), snap_dir)?;
     let mut log = LogIterator::from_zxid(disk, log_dir, after, max_entry_bytes)?;
     log.skip_to(after)?;
     let first = log.next_entry()?;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fallback::FailedElectionTracker;
 pub(super) use fallback::{FailedLeaderStartupProgress, epoch_in_vote};
-use monitor::{StalledElectionReport, VoterAvailabilityTracker};
+use monitor::{ElectionResponseTracker, StalledElectionReport};
 
 pub use monitor::UnavailableVoters;
 
@@ -128,7 +128,7 @@ pub(super) struct FastLeaderElection {
     /// The time at which `vote` reached a quorum.
     quorum_since_ms: Option<u64>,
     joined: Option<ElectionVote>,
-    monitor: VoterAvailabilityTracker,
+    monitor: ElectionResponseTracker,
     fallback: FailedElectionTracker,
     began_ms: u64,
     leader_status: ElectedLeaderConfirmation,
@@ -167,7 +167,7 @@ impl FastLeaderElection {
             send_at_ms: 0,
             quorum_since_ms: None,
             joined: None,
-            monitor: VoterAvailabilityTracker::default(),
+            monitor: ElectionResponseTracker::default(),
             fallback: FailedElectionTracker::new(config),
             began_ms: 0,
             leader_status: ElectedLeaderConfirmation::Unknown,

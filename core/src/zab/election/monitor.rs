@@ -14,7 +14,7 @@ const WARNING_INTERVAL_MS: u64 = 60_000;
 
 /// Tracks which voters respond during an election, across all its rounds.
 #[derive(Debug, Default)]
-pub(super) struct VoterAvailabilityTracker {
+pub(super) struct ElectionResponseTracker {
     /// Peers that have sent a notification on their current connection.
     responsive: BTreeSet<ServerId>,
     /// Voters whose last notification showed that they may have lost data. Cleared while a leader is established.
@@ -59,7 +59,7 @@ pub(super) struct StalledElectionReport {
     pub(super) silent: Vec<ServerId>,
 }
 
-impl VoterAvailabilityTracker {
+impl ElectionResponseTracker {
     pub(super) fn begin(&mut self, now_ms: u64) {
         self.next_report_ms = self.next_report_ms.max(now_ms + FIRST_WARNING_DELAY_MS);
     }
@@ -132,11 +132,11 @@ mod tests {
     /// nothing.
     #[test]
     fn long_election_reports_silent_voters_once_a_minute() {
-        let (mut monitor, voters) = (VoterAvailabilityTracker::default(), BTreeSet::from([1, 2, 3]));
+        let (mut monitor, voters) = (ElectionResponseTracker::default(), BTreeSet::from([1, 2, 3]));
         monitor.begin(1_000);
         monitor.on_notification(2);
         let silent = |silent: &[ServerId]| Some(StalledElectionReport { voters: 3, silent: silent.to_vec() });
-        let report = |monitor: &mut VoterAvailabilityTracker, at_ms| monitor.report(at_ms, 1, &voters);
+        let report = |monitor: &mut ElectionResponseTracker, at_ms| monitor.report(at_ms, 1, &voters);
         assert_eq!(report(&mut monitor, 5_999), None, "most elections end before the first warning");
         assert_eq!(report(&mut monitor, 6_000), silent(&[3]));
         monitor.on_link_down(2);
@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn no_votes_are_missing_while_the_responsive_intact_voters_form_a_quorum() {
         let quorums = RequiredQuorums::single(QuorumVerifier::majority((1..=5).collect()));
-        let mut monitor = VoterAvailabilityTracker::default();
+        let mut monitor = ElectionResponseTracker::default();
         for peer in 2..=4 {
             monitor.on_notification(peer);
         }

@@ -18,7 +18,7 @@ const FIRST_HANDOVER_WAIT_MS: u64 = 3_600_000;
 
 /// The leader's state for comparing tree digests: the round in progress, and when the next one starts.
 #[derive(Debug, Default)]
-pub(super) struct TreeDigestCheckScheduler {
+pub(super) struct DigestComparisonScheduler {
     current: Option<DigestComparisonRound>,
     next_at_ms: u64,
     /// Whether the next round starts as soon as the current one is decided.

@@ -27,7 +27,7 @@ use super::core::ZabPeerCore;
 use super::{DiskWriteSeq, QuorumLinkId, RoleExitReason, ServerId, ZabOutput};
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
-use digests::TreeDigestCheckScheduler;
+use digests::DigestComparisonScheduler;
 use feed::LearnerSendState;
 use read_index::{LearnerPingTracker, ReadIndexQueue};
 use transfer::LeadershipTransfer;
@@ -181,7 +181,7 @@ pub(super) struct Leader {
     /// Learners that could not be synced from the on-disk log and need a snapshot.
     needs_snapshot: BTreeSet<ServerId>,
     broadcast: ProposalTracker,
-    digests: TreeDigestCheckScheduler,
+    digests: DigestComparisonScheduler,
     /// The leader designated by each reconfiguration of this epoch, keyed by the reconfiguration's zxid.
     designated: BTreeMap<Zxid, ServerId>,
     /// The last time at which a quorum was synced.
@@ -225,7 +225,7 @@ impl Leader {
             defectors: BTreeSet::new(),
             needs_snapshot: BTreeSet::new(),
             broadcast: ProposalTracker::new(core.log.last()),
-            digests: TreeDigestCheckScheduler::default(),
+            digests: DigestComparisonScheduler::default(),
             designated: BTreeMap::new(),
             had_quorum_ms: now_ms,
             handover: None,

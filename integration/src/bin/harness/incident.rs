@@ -2,7 +2,7 @@
 //! be inspected in `menagerie top` and the web console.
 
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::incident::{InjectedSlowdownKind, SlowEnsembleFixture};
+use menagerie_integration::faults::incident::{InjectedIncidentKind, SlowEnsembleFixture};
 use menagerie_integration::harness::http::SUPER_USER;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -10,7 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 pub(crate) struct SlowEnsembleScenarioArgs {
     /// The cause of slowness to reproduce
     #[arg(value_enum)]
-    incident: InjectedSlowdownKind,
+    incident: InjectedIncidentKind,
     /// Seconds of normal load before the incident starts
     #[arg(long, default_value_t = 0)]
     after: u64,

@@ -11,8 +11,8 @@
 use fastrand::Rng;
 use menagerie_core::wire::{Acl, Perms};
 
-use self::DifferentialClientState::{Connected, Disconnected, New};
 use self::DifferentialWatchMode::{OneShot, Persistent, Recursive};
+use self::ScriptClientConnectionState::{Connected, Disconnected, New};
 use super::step::DifferentialConnectPassword::{Empty, Null, Own, Wrong};
 use super::step::DifferentialRequestArg::{Byte, Data, Int, Long, Ops, Paths, Raw, Str, Zxid};
 use super::step::DifferentialScriptZxid::{After, Exactly, Seen};
@@ -52,11 +52,11 @@ pub struct DifferentialStepGenerator {
     root: String,
     /// Whether this episode may create znodes that are not world-readable.
     restricts_reads: bool,
-    clients: [DifferentialClientState; CLIENTS.len()],
+    clients: [ScriptClientConnectionState; CLIENTS.len()],
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum DifferentialClientState {
+enum ScriptClientConnectionState {
     New,
     Connected,
     /// The client has a session but no connection.

@@ -6,7 +6,7 @@ use super::journal::{InteropJournalEvent, InteropJournalLine, side};
 
 /// A process that holds the resource under test, such as a lock, at some point of an interop test's journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InteropJournalHold {
+pub struct InteropResourceHolder {
     /// The name of the holding process.
     pub process: String,
     /// The recipe-specific subject, such as `read` or `write`.
@@ -17,12 +17,12 @@ pub struct InteropJournalHold {
 /// Returns the number of processes that were killed while holding.
 pub fn check_holders(
     lines: &[InteropJournalLine],
-    are_compatible: impl Fn(&[InteropJournalHold]) -> bool,
+    are_compatible: impl Fn(&[InteropResourceHolder]) -> bool,
 ) -> Result<usize, String> {
-    let mut held: Vec<InteropJournalHold> = Vec::new();
+    let mut held: Vec<InteropResourceHolder> = Vec::new();
     let mut died_holding = 0;
     for line in lines {
-        let this = InteropJournalHold { process: line.process.clone(), subject: line.subject.clone() };
+        let this = InteropResourceHolder { process: line.process.clone(), subject: line.subject.clone() };
         match line.event {
             InteropJournalEvent::Begin => {
                 held.push(this);
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn detects_two_holders_unless_one_was_killed() {
-        let is_exclusive = |held: &[InteropJournalHold]| held.len() < 2;
+        let is_exclusive = |held: &[InteropResourceHolder]| held.len() < 2;
         assert_eq!(check_holders(&lines("begin a - 1, end a - 0, begin b - 2, end b - 0"), is_exclusive), Ok(0));
         assert_eq!(check_holders(&lines("begin a - 1, dead a - 0, begin b - 2, end b - 0"), is_exclusive), Ok(1));
         assert!(check_holders(&lines("begin a - 1, begin b - 2, end a - 0, end b - 0"), is_exclusive).is_err());

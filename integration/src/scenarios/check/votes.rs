@@ -7,7 +7,7 @@ use menagerie_core::state::tree::DataTree;
 use super::commits::children;
 
 /// The stored state of one two-phase transaction.
-pub struct StoredTwoPhaseTxn {
+pub struct ObservedTwoPhaseTxn {
     /// The first line of the transaction's znode: `open`, or the decision.
     pub state: String,
     /// The vote of each participant that has a znode, by name. Empty if it has not voted.
@@ -22,7 +22,7 @@ pub struct StoredTwoPhaseTxn {
 pub fn check_step(
     tree: &DataTree,
     directory: &str,
-    states: &mut BTreeMap<String, StoredTwoPhaseTxn>,
+    states: &mut BTreeMap<String, ObservedTwoPhaseTxn>,
     is_acknowledged: impl Fn(&str, &str) -> bool,
 ) -> Result<(), String> {
     // Skip the `_r_` znodes, which are not transactions. A client creates one along with a write, to find out after a
@@ -33,7 +33,7 @@ pub fn check_step(
         let mut lines = record.lines().map(str::to_owned);
         let (state, participants) = (lines.next().unwrap_or_default(), lines.nth(1).unwrap_or_default());
         let vote = |name: String| (name.clone(), text(tree, &format!("{path}/{name}")));
-        let now = StoredTwoPhaseTxn { state, votes: children(tree, &path).into_iter().map(vote).collect() };
+        let now = ObservedTwoPhaseTxn { state, votes: children(tree, &path).into_iter().map(vote).collect() };
         if let Some(before) = states.get(&id) {
             now.check_transition(before, &participants, |participant| is_acknowledged(&id, participant))
                 .map_err(|reason| format!("{id} {reason}"))?;
@@ -51,14 +51,14 @@ pub fn check_step(
     Ok(())
 }
 
-impl StoredTwoPhaseTxn {
+impl ObservedTwoPhaseTxn {
     fn check_transition(
         &self,
-        before: &StoredTwoPhaseTxn,
+        before: &ObservedTwoPhaseTxn,
         participants: &str,
         is_acknowledged: impl Fn(&str) -> bool,
     ) -> Result<(), String> {
-        let StoredTwoPhaseTxn { state, votes } = self;
+        let ObservedTwoPhaseTxn { state, votes } = self;
         let was_decided = before.state != "open";
         if *state != before.state && was_decided {
             return Err(format!("changed its decision from {} to {state}", before.state));

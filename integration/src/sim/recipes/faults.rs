@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// The fault to inject for one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SimRequestDelivery {
+pub enum SimRequestFault {
     /// No fault: the request and its reply are delivered.
     Delivered,
     /// The connection closes before the request arrives.
@@ -61,14 +61,14 @@ impl SimClientFaultSchedule {
     }
 
     /// Randomly chooses the fault for the next request.
-    pub fn next_request_fault(&mut self) -> SimRequestDelivery {
+    pub fn next_request_fault(&mut self) -> SimRequestFault {
         let fault = match self.rng.u8(..100) {
-            _ if self.is_stopped => SimRequestDelivery::Delivered,
-            0..2 => SimRequestDelivery::RequestLost,
-            2..5 => SimRequestDelivery::ReplyLost,
-            _ => SimRequestDelivery::Delivered,
+            _ if self.is_stopped => SimRequestFault::Delivered,
+            0..2 => SimRequestFault::RequestLost,
+            2..5 => SimRequestFault::ReplyLost,
+            _ => SimRequestFault::Delivered,
         };
-        self.lost_messages += usize::from(fault != SimRequestDelivery::Delivered);
+        self.lost_messages += usize::from(fault != SimRequestFault::Delivered);
         fault
     }
 }

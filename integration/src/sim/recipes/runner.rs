@@ -14,7 +14,7 @@ use menagerie_recipes::testing::SeededRngGuard;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::faults::{SimClientFaultSchedule, SimRequestDelivery};
+use super::faults::{SimClientFaultSchedule, SimRequestFault};
 use super::options::RecipeSimOptions;
 use super::planted::BuggyLockScenario;
 use super::transport::{SimClientNetwork, SimClientStreamState};
@@ -363,13 +363,13 @@ impl RecipeSimState {
             }
             self.hash(conn, true, &frame);
             let fault = self.faults.next_request_fault();
-            if fault == SimRequestDelivery::RequestLost {
+            if fault == SimRequestFault::RequestLost {
                 self.world.record_trace(&("cut before", conn));
                 self.world.send_to_member(conn, SimConnectionMessage::Closed);
                 pipe.close();
                 continue;
             }
-            pipe.loses_reply |= fault == SimRequestDelivery::ReplyLost;
+            pipe.loses_reply |= fault == SimRequestFault::ReplyLost;
             self.world.send_to_member(conn, SimConnectionMessage::Frame(frame));
         }
     }

@@ -7,7 +7,7 @@
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::{QuorumVerifier, ZabInput};
 
-use super::file_damage::FileDamageKind;
+use super::file_damage::InjectedFileDamage;
 use super::member::ServerSimMember;
 use super::txns::last_config;
 use super::{ServerSimEvent, ServerSimWorld, SimViolation};
@@ -69,13 +69,13 @@ impl ServerSimWorld {
         }
         self.model.stats.damages += 1;
         let kind = match self.rng.u8(..16) {
-            0..3 => FileDamageKind::LostFile,
-            3..6 => FileDamageKind::LostTail,
-            6..8 => FileDamageKind::ZeroedBlock,
-            8..10 => FileDamageKind::FlippedBit,
-            10 => FileDamageKind::FlippedBitInLastRecord,
-            11..14 if self.may_wipe(at) => FileDamageKind::EmptyDataDirectory,
-            11..15 => FileDamageKind::EmptyLogDirectory,
+            0..3 => InjectedFileDamage::LostFile,
+            3..6 => InjectedFileDamage::LostTail,
+            6..8 => InjectedFileDamage::ZeroedBlock,
+            8..10 => InjectedFileDamage::FlippedBit,
+            10 => InjectedFileDamage::FlippedBitInLastRecord,
+            11..14 if self.may_wipe(at) => InjectedFileDamage::EmptyDataDirectory,
+            11..15 => InjectedFileDamage::EmptyLogDirectory,
             _ => return self.zab_input(at, ZabInput::Damaged { reason: "a simulated digest mismatch".to_owned() }),
         };
         self.record_trace(&("damage", at, kind));

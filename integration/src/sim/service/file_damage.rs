@@ -11,7 +11,7 @@ use menagerie_core::storage::{
 
 /// A kind of damage to a member's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FileDamageKind {
+pub enum InjectedFileDamage {
     /// One file is deleted.
     LostFile,
     /// One file is shortened, or its end is zeroed.
@@ -29,7 +29,7 @@ pub enum FileDamageKind {
     EmptyDataDirectory,
 }
 
-impl FileDamageKind {
+impl InjectedFileDamage {
     /// Damages the durable files in `dirs`, the snapshot and the log directory. Returns the file that was picked, or
     /// `None` if there is none or a directory was emptied. The files `watermarks` and `damaged`, from which recovery
     /// detects damage, can be picked only if `may_change_evidence` is true.
@@ -43,9 +43,9 @@ impl FileDamageKind {
         let list = |dir: &Path| disk.list(dir).map(|names| names.iter().map(|name| dir.join(name)).collect::<Vec<_>>());
         let mut files = [list(dirs[0])?, list(dirs[1])?].concat();
         match self {
-            FileDamageKind::EmptyLogDirectory => files.retain(|path| has_prefix(path, "log.")),
-            FileDamageKind::EmptyDataDirectory => files.retain(|path| path.parent() == Some(dirs[0])),
-            FileDamageKind::FlippedBitInLastRecord => return flip_bit_in_last_record(disk, dirs[1], rng),
+            InjectedFileDamage::EmptyLogDirectory => files.retain(|path| has_prefix(path, "log.")),
+            InjectedFileDamage::EmptyDataDirectory => files.retain(|path| path.parent() == Some(dirs[0])),
+            InjectedFileDamage::FlippedBitInLastRecord => return flip_bit_in_last_record(disk, dirs[1], rng),
             _ => {
                 files.retain(|path| {
                     may_change_evidence || !(path.ends_with(WATERMARKS_FILE) || path.ends_with(DAMAGED_FILE))
@@ -66,14 +66,14 @@ impl FileDamageKind {
     fn apply_to_file(self, disk: &MemDisk, path: &Path, rng: &mut fastrand::Rng) -> io::Result<()> {
         let original = disk.contents(path)?;
         let written = original.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-        if self == FileDamageKind::LostFile || written == 0 {
+        if self == InjectedFileDamage::LostFile || written == 0 {
             return remove(disk, path);
         }
         let (mut bytes, at) = (original.clone(), rng.usize(..written));
         match self {
-            FileDamageKind::LostTail if rng.bool() => bytes.truncate(at),
-            FileDamageKind::LostTail => bytes[at..].fill(0),
-            FileDamageKind::ZeroedBlock => bytes[at / 512 * 512..written.min(at / 512 * 512 + 512)].fill(0),
+            InjectedFileDamage::LostTail if rng.bool() => bytes.truncate(at),
+            InjectedFileDamage::LostTail => bytes[at..].fill(0),
+            InjectedFileDamage::ZeroedBlock => bytes[at / 512 * 512..written.min(at / 512 * 512 + 512)].fill(0),
             _ => bytes[at] ^= 1 << rng.u8(..8),
         }
         // Skip damage that increases the number in an epoch file. Recovery cannot tell it from an epoch that ZooKeeper

@@ -10,7 +10,7 @@ use menagerie_core::state::auth::AuthConfig;
 use menagerie_core::zab::{self, DiskWriteSeq, QuorumLinkId, ZabDiskWrite, ZabRole};
 
 use super::ServerSimState;
-use super::file_damage::FileDamageKind;
+use super::file_damage::InjectedFileDamage;
 use super::host::{SimReplicaOutbox, SimServerConnection};
 use super::options::{ServerSimBug, ServerSimOptions};
 use super::storage::{CrashRecoveryOutcome, SimMemberDataDir, replaces_history};
@@ -33,7 +33,7 @@ pub struct SimMemberPersistentState {
     /// The inconsistency that the last crash left in the files, if any.
     storage_error: Option<String>,
     /// The damage that the next crash does to the files.
-    pub(super) next_damage: Option<FileDamageKind>,
+    pub(super) next_damage: Option<InjectedFileDamage>,
     /// The virtual time at which the member's monotonic clock started.
     started_ms: u64,
     /// The replica's work budget per iteration. It is usually tiny, so that operations are often interrupted.

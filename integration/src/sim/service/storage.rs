@@ -18,7 +18,7 @@ use menagerie_core::storage::{
 use menagerie_core::wire::Zxid;
 use menagerie_core::zab::{self, InMemoryTxnLogTail, LogEntry, ZabDiskWrite, ZabEpochState};
 
-use super::file_damage::{self, FileDamageKind};
+use super::file_damage::{self, InjectedFileDamage};
 use super::options::{ServerSimBug, ServerSimOptions};
 use super::txns::{last_zxid_of, replay_log};
 use crate::TestResult;
@@ -193,12 +193,12 @@ impl SimMemberDataDir {
         &mut self,
         writes: &[(ZabDiskWrite, Vec<SimEncodedTxn>)],
         shared: Option<&SharedReplicaState>,
-        damage: Option<FileDamageKind>,
+        damage: Option<InjectedFileDamage>,
     ) -> Result<CrashRecoveryOutcome, String> {
         let keeps_page_cache = damage.is_none() && self.rng.u8(..3) == 0;
         // Recovery detects most kinds of damage only through the `watermarks` file. So before such damage, the crash
         // interrupts no write, and that file is made durable first.
-        if damage.is_some_and(|damage| damage != FileDamageKind::FlippedBitInLastRecord) {
+        if damage.is_some_and(|damage| damage != InjectedFileDamage::FlippedBitInLastRecord) {
             // The file is missing if it was lost earlier.
             let _ = self.disk.write_back(&Path::new(DIR).join(WATERMARKS_FILE));
         } else if let Some(shared) = shared {
@@ -228,7 +228,7 @@ impl SimMemberDataDir {
         damaged.and_then(|()| self.try_recovery(damage)).map_err(|error| error.to_string())
     }
 
-    fn damage_files(&mut self, damage: FileDamageKind) -> TestResult {
+    fn damage_files(&mut self, damage: InjectedFileDamage) -> TestResult {
         let watermarks = Path::new(DIR).join(WATERMARKS_FILE);
         // Add no damage once the `watermarks` file is damaged, because recovery could not detect it.
         if self.damages.contains(&Some(watermarks.clone())) {
@@ -251,7 +251,7 @@ impl SimMemberDataDir {
             (Some(ServerSimBug::WatermarksIgnored), ..) => self.disk.insert_file(&watermarks, b""),
             (
                 Some(ServerSimBug::FlippedBitTakenForTornWrite),
-                FileDamageKind::FlippedBitInLastRecord,
+                InjectedFileDamage::FlippedBitInLastRecord,
                 Some((path, at)),
             ) => {
                 self.disk.truncate(&path, at.start as u64)?;
@@ -262,7 +262,7 @@ impl SimMemberDataDir {
     }
 
     /// Runs recovery on a copy of the disk, so that the member's own start finds the files as the crash left them.
-    fn try_recovery(&self, damage: Option<FileDamageKind>) -> TestResult<CrashRecoveryOutcome> {
+    fn try_recovery(&self, damage: Option<InjectedFileDamage>) -> TestResult<CrashRecoveryOutcome> {
         let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(self.disk.fork()), Path::new(DIR));
         let [accepted, current] =
             [EpochFile::accepted(dir), EpochFile::current(dir)].map(|file| file.read(disk.as_ref()).ok().flatten());
@@ -270,7 +270,7 @@ impl SimMemberDataDir {
         let last = started.data.last_zxid;
         Ok(match started.history {
             LocalHistoryIntegrity::Lost { reason, .. } => CrashRecoveryOutcome::Lost(reason),
-            LocalHistoryIntegrity::Unconfirmed if damage == Some(FileDamageKind::EmptyDataDirectory) => {
+            LocalHistoryIntegrity::Unconfirmed if damage == Some(InjectedFileDamage::EmptyDataDirectory) => {
                 CrashRecoveryOutcome::Wiped
             }
             _ => CrashRecoveryOutcome::Recovered(SimRecoveredEpochsAndZxid { accepted, current, last }),

@@ -11,7 +11,7 @@ use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::client::retry_while;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT};
-use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
+use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
 use menagerie_integration::harness::offline;
 use menagerie_integration::harness::tmpfs::SmallTmpfs;
 
@@ -69,13 +69,13 @@ async fn wiped_member_has_no_vote_until_it_has_synced() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_zookeeper_member_syncs_from_a_menagerie_leader() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     check_wiped_member_has_no_vote(pair.builder("too")?).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_menagerie_member_syncs_from_a_zookeeper_leader() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     check_wiped_member_has_no_vote(pair.builder("ott")?).await
 }
 

@@ -14,7 +14,7 @@ use menagerie_core::wire::CreateMode;
 use menagerie_core::wire::txn::{Txn, TxnHeader};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder, rejoin};
-use menagerie_integration::harness::mixed::{MixedEnsembleLayout, MixedEnsembleSoftware};
+use menagerie_integration::harness::mixed::{MenagerieAndZooKeeperSoftware, MixedEnsembleLayout};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::wait;
 
@@ -109,7 +109,7 @@ async fn restarted_leader_syncs_a_disputing_follower_from_its_log() -> TestResul
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_member_is_no_witness() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let layout = MixedEnsembleLayout { voters: "too", observers: "", leader: 'o' };
     let mut ensemble = start(layout.builder(&pair)?).await?;
     let leader = layout.ensure_leader(&mut ensemble)?;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
+use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
 use menagerie_integration::harness::raw::{RawConnection, ephemeral_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -38,7 +38,7 @@ async fn zookeeper_keeps_every_acknowledged_write() -> TestResult {
 /// Regression test: tests that restart ZooKeeper failed occasionally, because of ZOOKEEPER-2332.
 #[test]
 fn harness_removes_only_zookeepers_unfinished_logs() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("oto")?.prepare()?;
     for (id, content, is_kept) in [(1, "", true), (2, "", false), (2, "ZKLG", true)] {
         let member = ensemble.member_mut(id);

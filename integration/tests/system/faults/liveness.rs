@@ -7,7 +7,7 @@ use menagerie_core::wire::OpCode;
 use menagerie_core::wire::jute::{Decode, Encode};
 use menagerie_core::wire::proto::{PathOnlyMessage, StatResponse};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, TestMemberSpec};
-use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
+use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
 use menagerie_integration::harness::peer_proxy::QuorumPortProxy;
 use menagerie_integration::harness::raw::{self, RawConnection, read_request};
 use menagerie_integration::harness::{http, process, wait};
@@ -131,13 +131,13 @@ fn lagging_observer_stops_serving() -> TestResult {
 
 #[test]
 fn lagging_follower_of_a_zookeeper_leader_stops_serving() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     check_bounded_staleness(pair.builder("oot")?, 1, || ())
 }
 
 #[test]
 fn lagging_zookeeper_follower_is_disconnected() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("too")?.set("syncLimit", SYNC_LIMIT.0).prepare()?;
     let proxy = QuorumPortProxy::insert(&ensemble, 1, 3)?;
     start_with_leader_3(&mut ensemble)?;
@@ -197,7 +197,7 @@ fn deposed_leader_does_not_answer_sync() -> TestResult {
 /// follower is a ZooKeeper server, so each confirmation needs ZooKeeper's reply.
 #[test]
 fn zookeeper_follower_confirms_syncs() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("oto")?.prepare()?;
     elect_3(&mut ensemble)?;
     let mut clients = [session(&ensemble, 2)?, session(&ensemble, 3)?];

@@ -9,7 +9,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
+use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::{offline, process};
 
@@ -42,7 +42,7 @@ async fn standalone_server_refuses_the_snapshot_of_a_busy_new_ensemble() -> Test
 
 #[tokio::test(flavor = "multi_thread")]
 async fn standalone_server_refuses_an_empty_zookeeper_leader() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("oot")?.prepare()?;
     run_standalone(ensemble.member(1)).await?;
     ensemble.member(2).delay_fallback_elections()?;

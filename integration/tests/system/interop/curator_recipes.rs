@@ -14,7 +14,7 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::server::ServerProcess;
-use menagerie_integration::interop::frameworks::invariants::{self, InteropJournalHold};
+use menagerie_integration::interop::frameworks::invariants::{self, InteropResourceHolder};
 use menagerie_integration::interop::frameworks::journal::{InteropJournalEvent, InteropJournalLine};
 use menagerie_integration::interop::frameworks::peers::InteropClientProcesses;
 use menagerie_integration::interop::frameworks::{CuratorInstall, registry};
@@ -68,7 +68,7 @@ async fn rw_lock(config: CuratorContentionConfig) -> TestResult {
 async fn semaphore(config: CuratorContentionConfig) -> TestResult {
     let Some(run) = contend("semaphore", config, invariants::handovers, |_| true).await? else { return Ok(()) };
     // An unparsable permit count must fail the check.
-    let permits = |holding: &InteropJournalHold| holding.subject.parse().unwrap_or(PERMITS + 1);
+    let permits = |holding: &InteropResourceHolder| holding.subject.parse().unwrap_or(PERMITS + 1);
     run.check_holders(|held| held.iter().map(permits).sum::<usize>() <= PERMITS)
 }
 
@@ -191,7 +191,7 @@ struct FinishedCuratorContentionRun {
 
 impl FinishedCuratorContentionRun {
     /// Checks that every set of simultaneous holders satisfies the predicate, and that the planned kills took place.
-    fn check_holders(&self, is_allowed: impl Fn(&[InteropJournalHold]) -> bool) -> TestResult {
+    fn check_holders(&self, is_allowed: impl Fn(&[InteropResourceHolder]) -> bool) -> TestResult {
         let died_holding = invariants::check_holders(&self.lines, is_allowed)?;
         let (all, crossing) = (self.handovers)(&self.lines);
         let dead = self.lines.iter().filter(|line| line.event == InteropJournalEvent::Dead).count();

@@ -17,7 +17,7 @@ use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms, Stat};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::client::error_code;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
+use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
 use menagerie_integration::harness::raw::{
     RawConnection, RawRequestBody, create_op, create_request, delete_op, ephemeral_request, read_request,
 };
@@ -165,7 +165,7 @@ fn recursive_delete_finds_uncommitted_children_of_many_parents() -> TestResult {
 
 #[test]
 fn extensions_are_not_announced_in_a_mixed_ensemble() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let ensemble = pair.builder("zoo")?.set_all(FLAGS).start()?;
     for id in [2, 3] {
         let is_withdrawn =

@@ -12,7 +12,9 @@ use menagerie_core::wire::proto::{
 use menagerie_core::wire::{ErrorCode, OpCode};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, MixedEnsembleSoftware, letter};
+use menagerie_integration::harness::mixed::{
+    MIXED_LAYOUTS, MenagerieAndZooKeeperSoftware, MixedEnsembleLayout, letter,
+};
 use menagerie_integration::harness::raw::{
     EmptyRequestBody, RawConnection, connect_request, create_request, ephemeral_request, request_frame,
 };
@@ -41,7 +43,7 @@ fn local_sessions_work_under_a_zookeeper_leader() -> TestResult {
 }
 
 fn check_mixed(layout: &MixedEnsembleLayout) -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     for upgrading in [true, false] {
         let mut ensemble = layout.start(with_local_sessions(layout.builder(&pair)?, upgrading))?;
         check_every_member(&mut ensemble, upgrading)?;

@@ -20,7 +20,7 @@ use menagerie_core::wire::{Acl, CreateMode, Perms, Zxid};
 use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
-use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
+use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
 use menagerie_integration::harness::process::{self, output_text};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{binary, client, four_letter, offline, wait};
@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn migrate_replaces_three_members_and_rolls_back() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let host = ScriptManagedEnsemble::start(&pair)?;
     let hosts = host.ensemble.connect_string();
     let client = client::connect(&hosts).await?;
@@ -186,7 +186,7 @@ struct ScriptManagedEnsemble {
 }
 
 impl ScriptManagedEnsemble {
-    fn start(pair: &MixedEnsembleSoftware) -> TestResult<Self> {
+    fn start(pair: &MenagerieAndZooKeeperSoftware) -> TestResult<Self> {
         let ensemble = ProcessEnsembleBuilder::three(&pair.zookeeper)?.prepare()?;
         let scripts = ensemble.members()[0].home().with_file_name("scripts");
         fs::create_dir(&scripts)?;

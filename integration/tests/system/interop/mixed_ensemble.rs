@@ -12,7 +12,9 @@ use menagerie_integration::TestResult;
 use menagerie_integration::harness::client;
 use menagerie_integration::harness::ensemble::ProcessEnsemble;
 use menagerie_integration::harness::ensemble::client::write_past_digest;
-use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, MixedEnsembleSoftware, letter};
+use menagerie_integration::harness::mixed::{
+    MIXED_LAYOUTS, MenagerieAndZooKeeperSoftware, MixedEnsembleLayout, letter,
+};
 use menagerie_integration::interop::differential::compare::{self, DifferentialTranscript};
 use menagerie_integration::interop::differential::step::{DifferentialScript, DifferentialScriptStep};
 use tokio::task::{JoinSet, block_in_place};
@@ -94,7 +96,7 @@ async fn zookeeper_observer_of_a_menagerie_ensemble_with_local_sessions() -> Tes
 }
 
 fn compare_with_zookeeper_only(layout: &MixedEnsembleLayout, local_sessions: bool) -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let scripts = scripts()?;
     let settings: Vec<_> = SETTINGS.into_iter().chain(LOCAL_SESSIONS.into_iter().filter(|_| local_sessions)).collect();
     let first_entry = if local_sessions { 2 } else { 0 };
@@ -147,7 +149,7 @@ fn compare_with_zookeeper_only(layout: &MixedEnsembleLayout, local_sessions: boo
 /// Runs the scripts on an ensemble of ZooKeeper only, through the non-leader with the highest id, and returns the
 /// transcripts.
 fn record_zookeeper_baseline(
-    pair: &MixedEnsembleSoftware,
+    pair: &MenagerieAndZooKeeperSoftware,
     zookeeper_only: &MixedEnsembleLayout,
     settings: &[(&str, &str)],
     scripts: &[(PathBuf, DifferentialScript)],

@@ -13,7 +13,9 @@ use menagerie_integration::harness::ensemble::logs::MergedEnsembleTxnLog;
 use menagerie_integration::harness::ensemble::{
     MemberProcess, MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder, TestMemberSpec, WAIT_TIMEOUT,
 };
-use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, MixedEnsembleSoftware, letter};
+use menagerie_integration::harness::mixed::{
+    MIXED_LAYOUTS, MenagerieAndZooKeeperSoftware, MixedEnsembleLayout, letter,
+};
 use menagerie_integration::harness::{offline, wait};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -194,8 +196,8 @@ async fn check_trunc_sync(layout: &MixedEnsembleLayout) -> TestResult {
 }
 
 /// Finds both servers, and waits for a permit to run an ensemble. Returns `None` if ZooKeeper is not installed.
-async fn software_and_permit() -> TestResult<Option<(MixedEnsembleSoftware, SemaphorePermit<'static>)>> {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(None) };
+async fn software_and_permit() -> TestResult<Option<(MenagerieAndZooKeeperSoftware, SemaphorePermit<'static>)>> {
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(None) };
     Ok(Some((pair, ENSEMBLE_PERMITS.acquire().await?)))
 }
 

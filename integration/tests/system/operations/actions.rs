@@ -10,7 +10,7 @@ use menagerie_integration::harness::client::{self, error_code};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, WAIT_TIMEOUT};
 use menagerie_integration::harness::http::{self, SUPER_USER};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
-use menagerie_integration::harness::mixed::{MixedEnsembleLayout, MixedEnsembleSoftware};
+use menagerie_integration::harness::mixed::{MenagerieAndZooKeeperSoftware, MixedEnsembleLayout};
 use menagerie_integration::harness::raw::{EmptyRequestBody, RawConnection, read_request, request_frame};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::{binary, process, wait};
@@ -165,7 +165,7 @@ async fn leader_without_an_acking_quorum_refuses_to_move() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn actions_work_in_a_mixed_ensemble_or_say_why_not() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let (layout, (key, digest)) =
         (MixedEnsembleLayout { voters: "tto", observers: "", leader: 'o' }, http::super_user_setting());
     let mut ensemble = layout.start(layout.builder(&pair)?.set(key, &digest))?;

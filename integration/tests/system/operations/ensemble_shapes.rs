@@ -5,13 +5,13 @@ use std::net::{Ipv6Addr, TcpListener};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
-use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
+use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
 use menagerie_integration::harness::requirement::skip_or_fail;
 
 /// Checks an ensemble in which member 1 outweighs the other two together, so it has a quorum alone and they have none
 /// without it. `letters` has one letter per member: `o` for Menagerie, `t` for ZooKeeper.
 async fn check_weighted_quorum(letters: &str) -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let builder = pair.builder(letters)?.set("group.1", "1:2:3").set("weight.1", "3");
     let mut ensemble = builder.set("weight.2", "1").set("weight.3", "1").start()?;
     let client = ensemble.connect().await?;
@@ -48,7 +48,7 @@ async fn weighted_quorum_with_a_heavy_zookeeper_member() -> TestResult {
 /// majority of one group is not.
 #[tokio::test(flavor = "multi_thread")]
 async fn hierarchical_quorum_needs_majorities_in_a_majority_of_groups() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("ototoo")?.set("group.1", "1:2:3").set("group.2", "4:5:6").start()?;
     let client = ensemble.connect().await?;
     ensemble.kill_members(&[1, 4])?;
@@ -67,7 +67,7 @@ async fn hierarchical_quorum_needs_majorities_in_a_majority_of_groups() -> TestR
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_and_clients_connect_over_ipv6() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
         return Ok(skip_or_fail("ipv6", "this machine has no IPv6")?);
     }

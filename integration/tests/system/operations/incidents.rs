@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::wire::{Acl, CreateMode};
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::incident::{InjectedSlowdownKind, SlowEnsembleFixture};
+use menagerie_integration::faults::incident::{InjectedIncidentKind, SlowEnsembleFixture};
 use menagerie_integration::harness::ensemble::{ProcessEnsembleBuilder, WAIT_TIMEOUT};
-use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
+use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
 use menagerie_integration::harness::{binary, http, offline, wait};
 use serde_json::Value;
 
@@ -30,7 +30,7 @@ fn column<'a>(list: &'a Value, name: &str) -> Vec<&'a str> {
 
 /// Plants `incident`, and waits until `menagerie top` and the console both name its cause. The detection times are only
 /// printed, so that a slow machine does not fail the test.
-fn check_incident(incident: InjectedSlowdownKind, kind: &str, title: &str, details: &[&str]) -> TestResult {
+fn check_incident(incident: InjectedIncidentKind, kind: &str, title: &str, details: &[&str]) -> TestResult {
     let mut scene = SlowEnsembleFixture::start()?;
     // Fill the activity report's five-second window with normal load, which the incident then has to outweigh.
     std::thread::sleep(Duration::from_secs(6));
@@ -64,22 +64,22 @@ fn check_incident(incident: InjectedSlowdownKind, kind: &str, title: &str, detai
 #[test]
 fn polling_client_is_named() -> TestResult {
     let details = ["digest:billing", " getData/s"];
-    check_incident(InjectedSlowdownKind::PollingClient, "polling_client", "Polling client", &details)
+    check_incident(InjectedIncidentKind::PollingClient, "polling_client", "Polling client", &details)
 }
 
 #[test]
 fn watch_storm_is_named() -> TestResult {
-    check_incident(InjectedSlowdownKind::WatchStorm, "watch_storm", "Watch storm", &["digest:deploy", " watchers"])
+    check_incident(InjectedIncidentKind::WatchStorm, "watch_storm", "Watch storm", &["digest:deploy", " watchers"])
 }
 
 #[test]
 fn slow_disk_of_a_follower_is_named() -> TestResult {
-    check_incident(InjectedSlowdownKind::SlowDisk, "slow_disk", "Slow disk", &["per fsync, against "])
+    check_incident(InjectedIncidentKind::SlowDisk, "slow_disk", "Slow disk", &["per fsync, against "])
 }
 
 #[test]
 fn stuck_lock_holder_is_named() -> TestResult {
-    check_incident(InjectedSlowdownKind::StuckLock, "stuck_lock", "Stuck lock", &["digest:billing", "3 waiters"])
+    check_incident(InjectedIncidentKind::StuckLock, "stuck_lock", "Stuck lock", &["digest:billing", "3 waiters"])
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,7 +133,7 @@ fn top_and_status_report_a_dead_member_and_a_lost_quorum() -> TestResult {
 
 #[test]
 fn top_finds_the_members_through_a_zookeeper_member() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let ensemble = pair.builder("too")?.dynamic().start()?;
     let top = anonymous_top(&ensemble.connect_string_of(&[1]))?;
     let products: Vec<_> = column(&top["members"], "version").iter().filter_map(|it| it.split(' ').next()).collect();

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::inspect::activity::{
-    LatencyBreakdown, MemberReport, PathTrafficReport, ReportRedactionPolicy, WATCH_EVENT_OP,
+    LatencyBreakdown, MemberReport, PathTrafficEntry, ReportRedactionPolicy, WATCH_EVENT_OP,
 };
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Id, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::http::{self, SUPER_USER};
-use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
+use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
 use menagerie_integration::harness::{four_letter, process};
 
 const ANN: &str = "ann:secret";
@@ -219,7 +219,7 @@ async fn watch_events_are_counted_if_tracking_is_off() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn in_a_mixed_ensemble_only_zookeeper_refuses_the_report_and_keeps_the_connection() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let ensemble = pair.builder("zoo")?.set_all(LONG_TIMEOUTS).start()?;
     assert_eq!(report(&connect(&ensemble.connect_string_of(&[2]), None).await?).await?.id, Some(2));
     let client = connect(&ensemble.connect_string_of(&[1]), None).await?;
@@ -244,7 +244,7 @@ fn session(client: &Client) -> String {
     format!("{:#x}", client.session_id())
 }
 
-fn entry<'a>(report: &'a MemberReport, path: &str) -> Option<&'a PathTrafficReport> {
+fn entry<'a>(report: &'a MemberReport, path: &str) -> Option<&'a PathTrafficEntry> {
     report.long.paths.iter().find(|entry| entry.path == path)
 }
 

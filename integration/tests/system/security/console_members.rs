@@ -15,12 +15,12 @@ use menagerie_integration::{TestResult, port};
 use regex_lite::Regex;
 
 /// A browser that has logged in to a console.
-struct LoggedInConsoleClient {
+struct LoggedInTestBrowser {
     http: AdminHttpClient,
     cookie: String,
 }
 
-impl LoggedInConsoleClient {
+impl LoggedInTestBrowser {
     fn log_in(http: AdminHttpClient, form: &str) -> TestResult<Self> {
         let response = http.console_login(form)?;
         let cookie = response.split_once("set-cookie: ").and_then(|(_, rest)| rest.split(';').next());
@@ -86,13 +86,13 @@ async fn console_shows_members_that_accept_only_tls_and_hides_unreadable_paths()
 
     http.wait_until_ok("/readyz")?;
     assert_eq!(http.get("/console/activity")?.status, 403, "clients need a certificate");
-    let operator = LoggedInConsoleClient::log_in(http, "scheme=digest&user=super&password=open+sesame")?;
+    let operator = LoggedInTestBrowser::log_in(http, "scheme=digest&user=super&password=open+sesame")?;
     let roles = [1, 2, 3].map(|id| format!(r"server\.{id} (this one )?(leader|follower) \S+ 0x\w+ \d+ \d+ Menagerie"));
     operator.wait_for("", &roles.each_ref().map(String::as_str))?;
     operator.wait_for("activity", &[r"CN=app\S* server\.2 .*getData /tenants/merger", "Paths .* /tenants/merger"])?;
     operator.wait_for("sessions", &[&format!(r"{session} \S+ at member 2 [1-9]")])?;
 
-    let bob = LoggedInConsoleClient::log_in(http, "scheme=sasl&user=bob&password=bob-secret")?;
+    let bob = LoggedInTestBrowser::log_in(http, "scheme=sasl&user=bob&password=bob-secret")?;
     for page in ["activity", "activity?window=long"] {
         let html = bob.wait_for(page, &["Paths .* /tenants and below"])?;
         for secret in ["merger", "digest:app", "CN=app", session.as_str()] {
@@ -111,7 +111,7 @@ fn console_asks_zookeeper_members_only_with_four_letter_words() -> TestResult {
     let (menagerie, http) = (ServerSoftware::menagerie()?, AdminHttpClient(port::free()?));
     let builder = ProcessEnsembleBuilder::new(&[menagerie.clone(), zookeeper, menagerie])?.dynamic();
     let ensemble = with_console(builder, http).start()?;
-    let visitor = LoggedInConsoleClient { http, cookie: String::new() };
+    let visitor = LoggedInTestBrowser { http, cookie: String::new() };
     let row = |id: u8, version: &str| format!(r"server\.{id} (leader|follower) \S+ 0x\w+ \d+ \d+ {version}");
     visitor.wait_for("", &["No problems found", &row(2, r"3\.\d+\."), &row(3, "Menagerie")])?;
     visitor.wait_for("activity", &["A member that runs ZooKeeper"])?;

@@ -11,7 +11,7 @@ use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_integration::harness::client::{self, error_code};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, REQUIRE_SASL, SASL_PROVIDER, TempJaasFile};
-use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleSoftware};
+use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MenagerieAndZooKeeperSoftware};
 use menagerie_integration::harness::probe::{RequestReplyRecorder, compare};
 use menagerie_integration::harness::process::combined_output;
 use menagerie_integration::harness::raw::{EmptyRequestBody, create_request, read_request};
@@ -201,7 +201,7 @@ async fn client_logs_in_again_after_reconnecting() -> TestResult {
 /// A client's SASL identity must reach the leader when a follower of the other implementation forwards its writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn mixed_members_authenticate_each_other() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
     for layout in &MIXED_LAYOUTS[..4] {
         let ensemble = layout.start(layout.builder(&pair)?.quorum_sasl(&jaas).set_all(&[SASL_PROVIDER]))?;

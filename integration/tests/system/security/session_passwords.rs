@@ -12,7 +12,7 @@ use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::ensemble::{
     MemberProcess, MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder,
 };
-use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
+use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
 use menagerie_integration::harness::raw::{RawConnection, create_request, ephemeral_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -113,7 +113,7 @@ fn local_session_is_protected_before_and_after_its_upgrade() -> TestResult {
 
 #[test]
 fn protection_starts_when_the_last_zookeeper_member_is_replaced() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("too")?.start()?;
     let (_, mixed) = open(port(&ensemble, 2))?;
     assert_eq!(resume(port(&ensemble, 1), mixed.session_id, issued(&mixed))?.1.session_id, mixed.session_id);
@@ -132,7 +132,7 @@ fn protection_starts_when_the_last_zookeeper_member_is_replaced() -> TestResult 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn protected_sessions_survive_a_rollback_to_zookeeper() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("ooo")?.start()?;
     let mut clients = Vec::new();
     for number in 0..6 {
@@ -153,7 +153,7 @@ async fn protected_sessions_survive_a_rollback_to_zookeeper() -> TestResult {
 
 #[test]
 fn new_zookeeper_server_joins_only_after_clients_have_its_passwords() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("ooo")?.dynamic().start()?;
     let follower = ensemble.follower()?;
     let (owner, opened) = open(port(&ensemble, follower))?;
@@ -172,7 +172,7 @@ fn new_zookeeper_server_joins_only_after_clients_have_its_passwords() -> TestRes
 
 #[test]
 fn follower_of_a_zookeeper_leader_returns_to_its_passwords() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("ooo")?.set("digest.enabled", "false").start()?;
     let (_, opened) = open(port(&ensemble, 1))?;
     assert!(!is_guessable(&opened));
@@ -197,7 +197,7 @@ fn follower_of_a_zookeeper_leader_returns_to_its_passwords() -> TestResult {
 
 #[test]
 fn one_key_lets_zookeeper_take_over_the_sessions_of_a_standalone_server() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let mut server = ServerProcess::start_with(pair.menagerie, &[LONG_SESSIONS])?;
     let (_, opened) = open(server.port())?;
     assert!(!is_guessable(&opened));

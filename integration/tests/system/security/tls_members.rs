@@ -12,7 +12,7 @@ use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::{
     MemberProcess, MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder,
 };
-use menagerie_integration::harness::mixed::MixedEnsembleSoftware;
+use menagerie_integration::harness::mixed::MenagerieAndZooKeeperSoftware;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::wait;
 use menagerie_integration::{TestResult, workspace};
@@ -34,7 +34,7 @@ async fn menagerie_members_communicate_over_tls() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mixed_members_communicate_over_tls() -> TestResult {
-    let Some(pair) = MixedEnsembleSoftware::find()? else { return Ok(()) };
+    let Some(pair) = MenagerieAndZooKeeperSoftware::find()? else { return Ok(()) };
     let authority = CertificateAuthority::new()?;
     // Use both orders so that each implementation connects to the other on both ports. On the election port, the higher
     // id connects.

@@ -26,7 +26,7 @@ use super::record::{MAX_DURATION, check_word, default_name};
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::{Backoff, pause_after, until_answered, until_within_quota};
 use crate::common::server_clock::ServerTimeEstimator;
-use crate::common::shutdown::ShutdownSignal;
+use crate::common::shutdown::RecipeShutdownSignal;
 use crate::execution::drain::flush;
 use crate::guard::held::GuardLifetimeOptions;
 use crate::reliable_write::parents::MissingParentPolicy;
@@ -134,7 +134,7 @@ impl Master {
     /// to confirm.
     pub async fn run_until(mut self, shutdown: impl Future + Send + 'static) -> Result<(), Error> {
         check_word("master name", &self.name)?;
-        let shutdown = ShutdownSignal::from_future(async move { drop(shutdown.await) });
+        let shutdown = RecipeShutdownSignal::from_future(async move { drop(shutdown.await) });
         let selected = shutdown.run_until_requested(ambient::select(self.client.take(), &self.root)).await;
         let Some(client) = selected.transpose()? else { return Ok(()) };
         let (mut session, paths, mut backoff) =
@@ -162,7 +162,7 @@ impl Master {
         &self,
         client: &Client,
         paths: &Arc<MasterWorkerPaths>,
-        shutdown: &ShutdownSignal,
+        shutdown: &RecipeShutdownSignal,
     ) -> Result<(), Error> {
         let claim = EphemeralNodeClaimParams {
             client: client.clone(),
@@ -192,7 +192,7 @@ impl Master {
         client: &Client,
         paths: &Arc<MasterWorkerPaths>,
         won: &AcquiredEphemeralNode,
-        shutdown: &ShutdownSignal,
+        shutdown: &RecipeShutdownSignal,
     ) -> Result<(), Error> {
         let elected = shutdown.run_until_requested(read_election(client, paths, won)).await.transpose()?;
         let Some(stat) = elected.flatten() else { return Ok(()) };

@@ -43,7 +43,7 @@ pub(super) struct SharedWorkerState {
     pub(super) paths: Arc<MasterWorkerPaths>,
     pub(super) czxid: Zxid,
     /// Shared by all registrations of the worker, because a handler can outlive its registration.
-    pub(super) fences: Arc<AttemptFenceReservations>,
+    pub(super) fences: Arc<TaskFenceKeysInUse>,
     /// Wakes the worker's loop when a handler reports progress or marks its attempt as not started.
     pub(super) attempt_changed: Notify,
 }
@@ -51,11 +51,11 @@ pub(super) struct SharedWorkerState {
 /// The fences of the attempts that still have a [`TaskContext`] or an uncommitted [`FencedMulti`], by task name, task
 /// version and task id. A fence can check only these values, so two attempts of one worker must never share them.
 #[derive(Debug)]
-pub(super) struct AttemptFenceReservations(WeakValueMap<(String, i32, Option<Uuid>), ()>);
+pub(super) struct TaskFenceKeysInUse(WeakValueMap<(String, i32, Option<Uuid>), ()>);
 
-impl AttemptFenceReservations {
+impl TaskFenceKeysInUse {
     pub(super) fn new() -> Self {
-        AttemptFenceReservations(WeakValueMap::new())
+        TaskFenceKeysInUse(WeakValueMap::new())
     }
 
     /// Reserves the fence of `assignment` until the result is dropped. Returns `None` if an earlier attempt has it.
@@ -80,7 +80,7 @@ pub(super) struct SharedTaskAttemptState {
     is_claimed: AtomicBool,
     is_over: AtomicBool,
     progress: AtomicU64,
-    /// This attempt's entry in [`AttemptFenceReservations`].
+    /// This attempt's entry in [`TaskFenceKeysInUse`].
     fence: Arc<()>,
 }
 

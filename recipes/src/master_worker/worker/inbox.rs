@@ -86,10 +86,10 @@ pub(super) struct WorkerInboxLoop<'a> {
 /// An assignment in the inbox.
 struct AssignmentInboxEntry {
     czxid: Zxid,
-    phase: WorkerAssignmentPhase,
+    phase: WorkerSideAssignmentPhase,
 }
 
-enum WorkerAssignmentPhase {
+enum WorkerSideAssignmentPhase {
     /// The handler is running or waiting for a permit.
     Active(ActiveTaskAttempt),
     Ending(Box<PreparedAssignmentEnd>),
@@ -113,27 +113,27 @@ impl Drop for ActiveTaskAttempt {
 impl AssignmentInboxEntry {
     /// Returns the entry of an assignment that only remains to be ended by `transition`.
     fn ending(czxid: Zxid, transition: PreparedAssignmentEnd) -> Self {
-        AssignmentInboxEntry { czxid, phase: WorkerAssignmentPhase::Ending(Box::new(transition)) }
+        AssignmentInboxEntry { czxid, phase: WorkerSideAssignmentPhase::Ending(Box::new(transition)) }
     }
 
     /// Returns the attempt, unless the assignment is ending.
     fn attempt(&self) -> Option<&SharedTaskAttemptState> {
         match &self.phase {
-            WorkerAssignmentPhase::Active(active) => Some(&active.attempt),
-            WorkerAssignmentPhase::Ending(_) => None,
+            WorkerSideAssignmentPhase::Active(active) => Some(&active.attempt),
+            WorkerSideAssignmentPhase::Ending(_) => None,
         }
     }
 
     fn pending_ops(&self) -> Option<&[MasterWorkerMultiOp]> {
         match &self.phase {
-            WorkerAssignmentPhase::Active(active) => active.progress.as_deref(),
-            WorkerAssignmentPhase::Ending(transition) => Some(transition.ops()),
+            WorkerSideAssignmentPhase::Active(active) => active.progress.as_deref(),
+            WorkerSideAssignmentPhase::Ending(transition) => Some(transition.ops()),
         }
     }
 
     /// Returns `true` if the entry has an attempt whose outcome is not stored yet.
     fn has_work(&self) -> bool {
-        !matches!(&self.phase, WorkerAssignmentPhase::Ending(transition) if !transition.ends_attempt())
+        !matches!(&self.phase, WorkerSideAssignmentPhase::Ending(transition) if !transition.ends_attempt())
     }
 }
 
@@ -409,7 +409,7 @@ impl<'a> WorkerInboxLoop<'a> {
             }
         });
         self.handler_tasks.insert(handler.id(), task.clone());
-        let phase = WorkerAssignmentPhase::Active(ActiveTaskAttempt { attempt, handler, progress: None });
+        let phase = WorkerSideAssignmentPhase::Active(ActiveTaskAttempt { attempt, handler, progress: None });
         self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
     }
 
@@ -428,7 +428,7 @@ impl<'a> WorkerInboxLoop<'a> {
             return;
         }
         for (task, entry) in &mut self.entries {
-            if let WorkerAssignmentPhase::Active(active) = &mut entry.phase
+            if let WorkerSideAssignmentPhase::Active(active) = &mut entry.phase
                 && let Some(fraction) = active.attempt.take_progress()
             {
                 let assignment = paths.assignment(&self.worker.name, task);
@@ -448,11 +448,11 @@ impl<'a> WorkerInboxLoop<'a> {
         if let Some(task) = self.handler_tasks.remove(&id)
             && let Some(result) = result
             && let Some(entry) = self.entries.get_mut(&task)
-            && let WorkerAssignmentPhase::Active(active) = &entry.phase
+            && let WorkerSideAssignmentPhase::Active(active) = &entry.phase
             && active.handler.id() == id
         {
             let transition = active.attempt.assignment.clone().complete(&self.registration.paths, result);
-            entry.phase = WorkerAssignmentPhase::Ending(Box::new(transition));
+            entry.phase = WorkerSideAssignmentPhase::Ending(Box::new(transition));
         }
     }
 
@@ -479,7 +479,7 @@ impl<'a> WorkerInboxLoop<'a> {
         for entry in self.entries.values_mut() {
             if let Some(attempt) = entry.attempt().filter(|attempt| select(attempt)) {
                 let transition = attempt.assignment.clone().hand_back(&self.registration.paths);
-                entry.phase = WorkerAssignmentPhase::Ending(Box::new(transition));
+                entry.phase = WorkerSideAssignmentPhase::Ending(Box::new(transition));
             }
         }
     }
@@ -555,8 +555,8 @@ impl<'a> WorkerInboxLoop<'a> {
             }
             MasterWorkerMultiOutcome::TooLarge(limit) => {
                 match self.entries.get_mut(&tasks[0]).map(|entry| &mut entry.phase) {
-                    Some(WorkerAssignmentPhase::Ending(transition)) => transition.shrink(paths, &limit),
-                    Some(WorkerAssignmentPhase::Active(active)) => active.progress = None,
+                    Some(WorkerSideAssignmentPhase::Ending(transition)) => transition.shrink(paths, &limit),
+                    Some(WorkerSideAssignmentPhase::Active(active)) => active.progress = None,
                     None => {}
                 }
             }
@@ -568,7 +568,7 @@ impl<'a> WorkerInboxLoop<'a> {
     async fn make_room_for_dead_letter(&mut self, task: &str, error: &client::Error) -> bool {
         let (client, paths) = (&self.registration.client, &self.registration.paths);
         match self.entries.get_mut(task).map(|entry| &mut entry.phase) {
-            Some(WorkerAssignmentPhase::Ending(transition)) => {
+            Some(WorkerSideAssignmentPhase::Ending(transition)) => {
                 transition.make_room_for_dead_letter(client, paths, error).await
             }
             _ => false,
@@ -577,8 +577,8 @@ impl<'a> WorkerInboxLoop<'a> {
 
     fn on_committed(&mut self, task: String) {
         match self.entries.get_mut(&task).map(|entry| &mut entry.phase) {
-            Some(WorkerAssignmentPhase::Active(active)) => active.progress = None,
-            Some(WorkerAssignmentPhase::Ending(transition)) => {
+            Some(WorkerSideAssignmentPhase::Active(active)) => active.progress = None,
+            Some(WorkerSideAssignmentPhase::Ending(transition)) => {
                 transition.report();
                 let is_final = transition.is_final();
                 self.entries.remove(&task);

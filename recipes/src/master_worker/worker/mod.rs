@@ -16,7 +16,7 @@ use menagerie_core::wire::Zxid;
 use tracing::{info, warn};
 
 pub use self::context::TaskContext;
-use self::context::{AttemptFenceReservations, SharedWorkerState};
+use self::context::{SharedWorkerState, TaskFenceKeysInUse};
 use self::handler::{ErasedTaskHandler, TaskHandlerCodecs};
 use self::inbox::WorkerInboxLoop;
 use super::event::{MasterWorkerEventCallback, WorkerEvent};
@@ -26,7 +26,7 @@ use super::paths::MasterWorkerPaths;
 use super::record::{WorkerRegistrationData, check_word, default_name};
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::{Backoff, until_within_quota};
-use crate::common::shutdown::ShutdownSignal;
+use crate::common::shutdown::RecipeShutdownSignal;
 use crate::execution::drain::{DEFAULT_GRACE_PERIOD, DrainableJobConsumer, flush, run_and_drain};
 use crate::execution::error::HandlerError;
 use crate::execution::slots::TaskHandlerLimiter;
@@ -223,12 +223,12 @@ impl Worker {
                 "the task kind {kind:?} has two handlers; give each kind its own name"
             )));
         }
-        let shutdown = ShutdownSignal::from_future(async move { drop(shutdown.await) });
+        let shutdown = RecipeShutdownSignal::from_future(async move { drop(shutdown.await) });
         let selected = shutdown.run_until_requested(ambient::select(self.client.take(), &self.root)).await;
         let Some(client) = selected.transpose()? else { return Ok(()) };
         let (mut session, paths) = (client.bind_session(), MasterWorkerPaths::new(&self.root));
         // A blocking handler can keep running after the registration is lost, so all registrations share these.
-        let (slots, fences) = (TaskHandlerLimiter::new(self.concurrency), Arc::new(AttemptFenceReservations::new()));
+        let (slots, fences) = (TaskHandlerLimiter::new(self.concurrency), Arc::new(TaskFenceKeysInUse::new()));
         while !shutdown.is_requested() {
             match self.work(&session, &paths, &slots, &fences, &shutdown).await {
                 Err(Error::SessionExpired) if shutdown.is_requested() => {}
@@ -247,8 +247,8 @@ impl Worker {
         client: &Client,
         paths: &Arc<MasterWorkerPaths>,
         slots: &TaskHandlerLimiter,
-        fences: &Arc<AttemptFenceReservations>,
-        shutdown: &ShutdownSignal,
+        fences: &Arc<TaskFenceKeysInUse>,
+        shutdown: &RecipeShutdownSignal,
     ) -> Result<(), Error> {
         let abandoned = *slots.abandoned().borrow();
         let record = self.record(self.capacity(abandoned), false);

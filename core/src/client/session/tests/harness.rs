@@ -14,7 +14,7 @@ use crate::client::net::hosts::HostList;
 use crate::client::net::login::ClientSaslExchange;
 use crate::client::net::probe::SrvrServingState;
 use crate::client::session::request::{
-    ApplicationWatchSink, CallResponder, EmptyRecord, RawCallResult, SessionCommand, SessionControlRequestKind,
+    ApplicationWatchSink, CallResponder, ClientControlRequestKind, EmptyRecord, RawCallResult, SessionCommand,
     TimeSinceSessionStart, UnsentRequest, WatchId, WatchKind, WatchRegistration,
 };
 use crate::client::{HostConnectFailure, SessionCredentials, SessionState};
@@ -371,7 +371,7 @@ impl ClientSessionHarness {
     }
 
     pub(super) fn auth(&mut self) -> RecordingCallResponder {
-        self.submit(UnsentRequest::new(OpCode::Auth, false, Some(SessionControlRequestKind::Auth), &EmptyRecord))
+        self.submit(UnsentRequest::new(OpCode::Auth, false, Some(ClientControlRequestKind::Auth), &EmptyRecord))
     }
 
     /// Submits a request that sets a watch on `/a`.

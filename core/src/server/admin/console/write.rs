@@ -30,7 +30,7 @@ pub(super) async fn write(console_request: &ConsoleRequest, op: OpCode, body: By
     if REQUEST_HEADER_BYTES + body.len() > console_request.context.config.jute_maxbuffer {
         return Err(ConsoleError::RequestTooLarge);
     }
-    let connection = InProcessConnection::new(console_request);
+    let connection = ConsoleWriteConnection::new(console_request);
     let session = connection.open_session().await.ok_or(ConsoleError::NotServing)?;
     if op != OpCode::Create && connection.is_recreated(session).await? {
         connection.request(session, 2, OpCode::CloseSession, Bytes::new()).await;
@@ -58,19 +58,19 @@ pub(super) async fn write(console_request: &ConsoleRequest, op: OpCode, body: By
 }
 
 /// An in-process client connection, without a socket.
-struct InProcessConnection<'a> {
+struct ConsoleWriteConnection<'a> {
     console_request: &'a ConsoleRequest,
     conn: ConnId,
     handle: Arc<ConnectionHandle>,
 }
 
-impl<'a> InProcessConnection<'a> {
+impl<'a> ConsoleWriteConnection<'a> {
     fn new(console_request: &'a ConsoleRequest) -> Self {
         let context = &console_request.context;
         let conn = FIRST_CONN_ID + console_request.console.write_session_count.fetch_add(1, Ordering::Relaxed);
         let handle = Arc::new(context.new_connection_handle(console_request.remote));
         context.registry.insert(conn, Arc::clone(&handle));
-        InProcessConnection { console_request, conn, handle }
+        ConsoleWriteConnection { console_request, conn, handle }
     }
 
     async fn open_session(&self) -> Option<i64> {
@@ -115,7 +115,7 @@ impl<'a> InProcessConnection<'a> {
     }
 }
 
-impl Drop for InProcessConnection<'_> {
+impl Drop for ConsoleWriteConnection<'_> {
     fn drop(&mut self) {
         self.console_request.context.registry.remove(self.conn);
         // Sending fails only during shutdown, after the event loop has exited.

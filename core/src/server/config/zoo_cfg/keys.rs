@@ -14,9 +14,7 @@ use super::values::{
     ConfigKeyOutcome, ConfigKeySetter, InvalidConfigValue, MAX_INT, MAX_TICK_MS, RawConfigValue, optional_limit, put,
     words,
 };
-use crate::server::config::{
-    AuditFormat, FourLetterWhitelist, KnownProxyAddresses, PurgeInterval, QuorumProtocolConfig,
-};
+use crate::server::config::{AuditFormat, FourLetterWhitelist, KnownProxyAddresses, PurgeInterval, QuorumPeerSettings};
 use crate::state::auth::{DigestAlgorithm, UnknownDigestAlgorithm};
 use crate::storage::snapshot::SnapshotCompression;
 use crate::wire::ensemble::MemberVotingRole;
@@ -302,7 +300,7 @@ fn refuse_if(is_refused: bool, allowed: &str) -> Result<(), InvalidConfigValue> 
 
 /// Parses `electionPortBindRetry`, where a negative number selects the default.
 fn bind_attempts(value: RawConfigValue<'_>) -> Result<u32, InvalidConfigValue> {
-    if value.long()? < 0 { Ok(QuorumProtocolConfig::default().bind_attempts) } else { value.int(0, MAX_INT) }
+    if value.long()? < 0 { Ok(QuorumPeerSettings::default().bind_attempts) } else { value.int(0, MAX_INT) }
 }
 
 fn proxy_addresses(value: RawConfigValue<'_>) -> Result<KnownProxyAddresses, InvalidConfigValue> {

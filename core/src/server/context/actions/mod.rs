@@ -18,7 +18,7 @@ use limits::IdentityRateLimitTable;
 
 /// The state that a server keeps for operator actions.
 #[derive(Debug, Default)]
-pub(crate) struct SharedOperatorActionState {
+pub(crate) struct ServerOperatorActionState {
     pub(crate) limits: IdentityRateLimitTable,
     /// The number of actions passed to the replica, from which each gets its connection id.
     submitted: AtomicU64,

@@ -12,4 +12,4 @@ pub(crate) use connect_requests::{ConnectRequestKind, ConnectRequestThrottle};
 pub(crate) use large::{LargeRequestLimiter, LargeRequestPermit};
 pub(crate) use memory_budget::{ClientBufferBudget, ClientBufferReservation};
 pub(crate) use read_gate::ExpensiveReadGate;
-pub(crate) use requests::{InflightWritePermit, QueuedWriteAction, WritePermitWaiter, WriteThrottle};
+pub(crate) use requests::{AdmittedWriteAction, InflightWritePermit, WritePermitWaiter, WriteThrottle};

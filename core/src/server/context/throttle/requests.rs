@@ -54,7 +54,7 @@ impl InflightWritePermit {
 
 /// The action to take for a write that has obtained its permit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum QueuedWriteAction {
+pub(crate) enum AdmittedWriteAction {
     Execute,
     /// Execute the write, although the client has probably timed out.
     Stale,
@@ -113,13 +113,13 @@ impl WriteThrottle {
 
     /// Decides how to handle a write that waited `waited_ms` for its permit. `may_refuse` is false for a write that
     /// must not fail with `THROTTLEDOP`, such as `closeSession`.
-    pub(crate) fn decide(&self, waited_ms: u64, session_timeout_ms: u64, may_refuse: bool) -> QueuedWriteAction {
+    pub(crate) fn decide(&self, waited_ms: u64, session_timeout_ms: u64, may_refuse: bool) -> AdmittedWriteAction {
         if self.stale_latency_check && waited_ms > session_timeout_ms {
-            return if self.drop_stale { QueuedWriteAction::DropStale } else { QueuedWriteAction::Stale };
+            return if self.drop_stale { AdmittedWriteAction::DropStale } else { AdmittedWriteAction::Stale };
         }
         match self.op_wait_ms {
-            Some(limit) if may_refuse && waited_ms > limit => QueuedWriteAction::Refuse,
-            _ => QueuedWriteAction::Execute,
+            Some(limit) if may_refuse && waited_ms > limit => AdmittedWriteAction::Refuse,
+            _ => AdmittedWriteAction::Execute,
         }
     }
 }
@@ -263,12 +263,12 @@ mod tests {
     fn delayed_write_is_refused_or_marked_stale() {
         let config = ThrottleConfig { op_wait_ms: Some(10), ..Default::default() };
         let throttle = WriteThrottle::new(&config);
-        assert_eq!(throttle.decide(10, 5, true), QueuedWriteAction::Execute);
-        assert_eq!(throttle.decide(11, 5, true), QueuedWriteAction::Refuse);
-        assert_eq!(throttle.decide(11, 5, false), QueuedWriteAction::Execute);
+        assert_eq!(throttle.decide(10, 5, true), AdmittedWriteAction::Execute);
+        assert_eq!(throttle.decide(11, 5, true), AdmittedWriteAction::Refuse);
+        assert_eq!(throttle.decide(11, 5, false), AdmittedWriteAction::Execute);
         let throttle = WriteThrottle::new(&ThrottleConfig { stale_latency_check: true, ..config.clone() });
-        assert_eq!(throttle.decide(11, 5, true), QueuedWriteAction::DropStale);
+        assert_eq!(throttle.decide(11, 5, true), AdmittedWriteAction::DropStale);
         let throttle = WriteThrottle::new(&ThrottleConfig { stale_latency_check: true, drop_stale: false, ..config });
-        assert_eq!(throttle.decide(11, 5, true), QueuedWriteAction::Stale);
+        assert_eq!(throttle.decide(11, 5, true), AdmittedWriteAction::Stale);
     }
 }

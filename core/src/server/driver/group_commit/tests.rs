@@ -12,7 +12,7 @@ const WRITES: usize = 100_000;
 /// Times are in microseconds.
 #[derive(Clone)]
 #[allow(clippy::struct_field_names, reason = "the suffix gives the unit")]
-struct GroupCommitWorkload {
+struct GroupCommitSimInput {
     fsync_us: u64,
     /// The time from the end of an fsync until the commit.
     network_us: u64,
@@ -44,12 +44,12 @@ enum GroupCommitSimEvent {
 }
 
 /// Returns a load of eight writers that each send their next write 40 to 110 µs after a commit.
-fn eight_writers(fsync_us: u64) -> GroupCommitWorkload {
+fn eight_writers(fsync_us: u64) -> GroupCommitSimInput {
     let turnaround_us = (0..8).map(|client| 40 + 10 * client).collect();
-    GroupCommitWorkload { fsync_us, network_us: 0, turnaround_us, open_loop_us: None, period_us: None }
+    GroupCommitSimInput { fsync_us, network_us: 0, turnaround_us, open_loop_us: None, period_us: None }
 }
 
-impl GroupCommitWorkload {
+impl GroupCommitSimInput {
     fn run(&self, is_enabled: bool) -> GroupCommitSimResult {
         let (start, mut rng) = (Instant::now(), fastrand::Rng::with_seed(1));
         let (mut policy, fsync) = (AdaptiveGroupCommitState::new(start), Duration::from_micros(self.fsync_us));
@@ -123,7 +123,7 @@ fn writers_that_wait_for_replies_share_one_fsync() {
 #[test]
 fn an_occasional_other_write_does_not_end_the_delays() {
     for (fsync_us, mean_us, min_speedup) in [(4_000, 200_000, 1.8), (4_000, 20_000, 1.6), (20_000, 100_000, 1.7)] {
-        let speedup = GroupCommitWorkload { open_loop_us: Some(mean_us), ..eight_writers(fsync_us) }.speedup();
+        let speedup = GroupCommitSimInput { open_loop_us: Some(mean_us), ..eight_writers(fsync_us) }.speedup();
         assert!(speedup > min_speedup, "{fsync_us} µs, every {mean_us} µs: {speedup}");
     }
 }
@@ -131,7 +131,7 @@ fn an_occasional_other_write_does_not_end_the_delays() {
 #[test]
 fn writers_on_a_timer_are_not_delayed() {
     let turnaround_us = (0..8).map(|client| 100 * client).collect();
-    let load = GroupCommitWorkload { network_us: 500, turnaround_us, period_us: Some(10_000), ..eight_writers(200) };
+    let load = GroupCommitSimInput { network_us: 500, turnaround_us, period_us: Some(10_000), ..eight_writers(200) };
     assert_eq!(load.run(true).max_delay_us, 0);
 }
 
@@ -153,13 +153,13 @@ fn forced_releases_of_incomplete_batches_end_the_delays() {
 
 #[test]
 fn a_lone_writer_is_never_delayed() {
-    let load = GroupCommitWorkload { turnaround_us: vec![50], ..eight_writers(4_000) };
+    let load = GroupCommitSimInput { turnaround_us: vec![50], ..eight_writers(4_000) };
     assert_eq!(load.run(true).max_delay_us, 0);
 }
 
 #[test]
 fn nothing_is_delayed_if_fsyncs_are_cheap_compared_to_the_writes() {
-    let many = GroupCommitWorkload { turnaround_us: (0..500).collect(), ..eight_writers(200) };
+    let many = GroupCommitSimInput { turnaround_us: (0..500).collect(), ..eight_writers(200) };
     assert_eq!(many.run(true).max_delay_us, 0);
     assert_eq!(eight_writers(5).run(true).max_delay_us, 0);
 }
@@ -167,8 +167,8 @@ fn nothing_is_delayed_if_fsyncs_are_cheap_compared_to_the_writes() {
 #[test]
 fn independent_writes_are_rarely_delayed() {
     for (fsync_us, mean_us) in [(200, 20), (200, 100), (200, 200), (200, 500), (200, 5_000), (4_000, 1_000)] {
-        let load = GroupCommitWorkload { network_us: 100, turnaround_us: Vec::new(), ..eight_writers(fsync_us) };
-        let load = GroupCommitWorkload { open_loop_us: Some(mean_us), ..load };
+        let load = GroupCommitSimInput { network_us: 100, turnaround_us: Vec::new(), ..eight_writers(fsync_us) };
+        let load = GroupCommitSimInput { open_loop_us: Some(mean_us), ..load };
         let (with, without) = (load.run(true), load.run(false));
         assert!(with.delayed_share < 0.01, "every {mean_us} µs: {}", with.delayed_share);
         assert!(with.mean_latency_us < 1.02 * without.mean_latency_us, "every {mean_us} µs");
@@ -177,21 +177,21 @@ fn independent_writes_are_rarely_delayed() {
 
 #[test]
 fn a_fast_writer_does_not_keep_waiting_for_a_slow_one() {
-    let speedup = GroupCommitWorkload { turnaround_us: vec![30, 900], ..eight_writers(200) }.speedup();
+    let speedup = GroupCommitSimInput { turnaround_us: vec![30, 900], ..eight_writers(200) }.speedup();
     assert!(speedup > 0.98, "{speedup}");
 }
 
 #[test]
 fn proposals_stay_pipelined_over_a_long_link() {
     let turnaround_us = (0..8).map(|client| 7_000 * client).collect();
-    let load = GroupCommitWorkload { network_us: 50_000, turnaround_us, ..eight_writers(200) };
+    let load = GroupCommitSimInput { network_us: 50_000, turnaround_us, ..eight_writers(200) };
     assert_eq!(load.run(true).max_delay_us, 0);
 }
 
 #[test]
 fn no_write_is_delayed_longer_than_one_fsync_and_the_maximum_wait() {
     for fsync_us in [200, 4_000] {
-        let load = GroupCommitWorkload { network_us: 300, open_loop_us: Some(5_000), ..eight_writers(fsync_us) };
+        let load = GroupCommitSimInput { network_us: 300, open_loop_us: Some(5_000), ..eight_writers(fsync_us) };
         let max_delay_us = load.run(true).max_delay_us;
         assert!((1..=fsync_us + MAX_WAIT.as_micros() as u64).contains(&max_delay_us), "{max_delay_us}");
     }

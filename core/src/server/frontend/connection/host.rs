@@ -16,7 +16,9 @@ use crate::replica::{ConnId, RequestRoute, route};
 use crate::server::ServerContext;
 use crate::server::context::connection_stats::{CompletedRequestSample, OP_NONE, op_abbreviation};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
-use crate::server::context::throttle::{InflightWritePermit, LargeRequestPermit, QueuedWriteAction, WritePermitWaiter};
+use crate::server::context::throttle::{
+    AdmittedWriteAction, InflightWritePermit, LargeRequestPermit, WritePermitWaiter,
+};
 use crate::server::monitor::report;
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
 use crate::server::telemetry::metrics::{
@@ -314,9 +316,9 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         let timeout_ms = self.handle.timeout_ms.load(Ordering::Relaxed);
         metrics.throttle_time.add(waited_ms);
         match self.context.write_throttle.decide(waited_ms, timeout_ms, op != OpCode::CloseSession) {
-            QueuedWriteAction::Execute => {}
-            QueuedWriteAction::Stale => metrics.stale_requests.add(1),
-            QueuedWriteAction::DropStale => {
+            AdmittedWriteAction::Execute => {}
+            AdmittedWriteAction::Stale => metrics.stale_requests.add(1),
+            AdmittedWriteAction::DropStale => {
                 metrics.stale_requests.add(1);
                 metrics.stale_requests_dropped.add(1);
                 tracing::warn!(
@@ -326,7 +328,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
                 );
                 return WriteThrottleDecision::Close;
             }
-            QueuedWriteAction::Refuse => {
+            AdmittedWriteAction::Refuse => {
                 metrics.throttled_ops.add(1);
                 return WriteThrottleDecision::Throttle;
             }

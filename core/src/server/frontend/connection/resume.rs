@@ -40,7 +40,7 @@ pub(crate) enum SessionResumeAuthDecision {
 
 /// How a connection's identities relate to the identity of a session.
 #[derive(PartialEq, Eq)]
-enum SessionIdentityMatch {
+enum SessionOwnerAuthResult {
     Proved,
     /// A later login may still prove the identity.
     Undecided,
@@ -158,8 +158,8 @@ pub(crate) fn check_resume(
         return SessionResumeAuthDecision::Proceed;
     }
     match match_identity(context, session, ids) {
-        SessionIdentityMatch::Proved => SessionResumeAuthDecision::Proceed,
-        SessionIdentityMatch::Different => {
+        SessionOwnerAuthResult::Proved => SessionResumeAuthDecision::Proceed,
+        SessionOwnerAuthResult::Different => {
             tracing::warn!(
                 remote = ids.iter().find(|id| id.scheme == "ip").map(|id| id.id.as_str()),
                 session = format_args!("0x{session:x}"),
@@ -167,7 +167,7 @@ pub(crate) fn check_resume(
             );
             SessionResumeAuthDecision::Refuse
         }
-        SessionIdentityMatch::Undecided => {
+        SessionOwnerAuthResult::Undecided => {
             let is_serving = match context.mode() {
                 None | Some("read-only") => false,
                 Some("leader") => config.quorum.leader_serves,
@@ -191,22 +191,22 @@ pub(crate) fn check_resume(
 
 /// Compares `ids` with the recorded identity of `session`. If there is no record, or sessions are not bound to
 /// identities, any required authentication suffices.
-fn match_identity(context: &ServerContext, session: i64, ids: &[Id]) -> SessionIdentityMatch {
+fn match_identity(context: &ServerContext, session: i64, ids: &[Id]) -> SessionOwnerAuthResult {
     let recorded = HashedSessionIdentity::recorded(&context.shared, session);
     let Some(recorded) = recorded.filter(|_| context.config.bind_session_identity) else {
         return if context.auth.has_required_auth(ids) {
-            SessionIdentityMatch::Proved
+            SessionOwnerAuthResult::Proved
         } else {
-            SessionIdentityMatch::Undecided
+            SessionOwnerAuthResult::Undecided
         };
     };
     // A certificate cannot be added later. Clients log in once with SASL, but may send several digest credentials.
     if recorded.is_among(ids) {
-        SessionIdentityMatch::Proved
+        SessionOwnerAuthResult::Proved
     } else if recorded.has_scheme("x509") || (recorded.has_scheme("sasl") && ids.iter().any(|id| id.scheme == "sasl")) {
-        SessionIdentityMatch::Different
+        SessionOwnerAuthResult::Different
     } else {
-        SessionIdentityMatch::Undecided
+        SessionOwnerAuthResult::Undecided
     }
 }
 
@@ -284,8 +284,8 @@ impl ClientConnection {
                 self.finish_login_step().await;
             }
             match match_identity(&self.host.context, self.host.session, &self.host.ids) {
-                SessionIdentityMatch::Proved if !self.pipeline.is_closing() => return Ok(replied_ms),
-                SessionIdentityMatch::Different => {
+                SessionOwnerAuthResult::Proved if !self.pipeline.is_closing() => return Ok(replied_ms),
+                SessionOwnerAuthResult::Different => {
                     self.log_refused_resume();
                     return Err(ConnectionCloseInitiator::Server);
                 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::replica::fairness::{ClientWriteDispatchDecision, InflightWriteCostBudget};
+use crate::replica::fairness::{InflightWriteCostBudget, WriteFairnessDecision};
 use crate::server::ServerContext;
 use crate::server::context::registry::ConnectionHandle;
 use crate::server::context::throttle::ClientBufferReservation;
@@ -116,9 +116,9 @@ impl ConnectionFairnessThrottle {
         }
         let admission = self.window.admit(client.context.shared.load(), client.session, cost, client.now_ms);
         self.wait = match admission {
-            ClientWriteDispatchDecision::Now => RequestWaitReason::Nothing,
-            ClientWriteDispatchDecision::AfterReply => RequestWaitReason::Reply,
-            ClientWriteDispatchDecision::At(end_ms) => {
+            WriteFairnessDecision::Now => RequestWaitReason::Nothing,
+            WriteFairnessDecision::AfterReply => RequestWaitReason::Reply,
+            WriteFairnessDecision::At(end_ms) => {
                 self.since_ms = received_ms;
                 let end_ms = self.limit_pause(client, end_ms, received_ms);
                 if end_ms > client.now_ms { RequestWaitReason::Pause { end_ms } } else { RequestWaitReason::Nothing }

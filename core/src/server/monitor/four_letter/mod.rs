@@ -31,7 +31,7 @@ const ANSWERED_ALWAYS: [&str; 5] = ["ruok", "isro", "envi", "gtmk", "stmk"];
 const LARGE_RESPONSE_WORDS: [&[u8; 4]; 3] = [b"dump", b"wchc", b"wchp"];
 
 /// The handler for a four-letter word.
-enum FourLetterHandler {
+enum FourLetterCommandKind {
     /// A command that is computed synchronously from the shared server context.
     Text(fn(&ServerContext) -> String),
     /// `stmk`, the only command with an argument.
@@ -87,18 +87,18 @@ pub(crate) async fn answer(
         return Some(format!("{NOT_SERVING}{notice}{disk}"));
     }
     match handler {
-        FourLetterHandler::Text(text) => Some(text(context)),
-        FourLetterHandler::SetTraceMask => {
+        FourLetterCommandKind::Text(text) => Some(text(context)),
+        FourLetterCommandKind::SetTraceMask => {
             context.trace_mask.store(trace_mask, Ordering::Relaxed);
             Some(trace_mask.to_string())
         }
-        FourLetterHandler::Configuration => environment::conf(context).await,
-        FourLetterHandler::Directories => environment::dirs(context).await,
-        FourLetterHandler::Dump => dump::dump(context).await,
-        FourLetterHandler::WatchSummary => Some(watches::wchs(context).await),
-        FourLetterHandler::WatchesByPath => Some(watches::wchp(context).await),
-        FourLetterHandler::WatchesBySession => Some(watches::wchc(context).await),
-        FourLetterHandler::Monitor => monitor::mntr(context).await,
+        FourLetterCommandKind::Configuration => environment::conf(context).await,
+        FourLetterCommandKind::Directories => environment::dirs(context).await,
+        FourLetterCommandKind::Dump => dump::dump(context).await,
+        FourLetterCommandKind::WatchSummary => Some(watches::wchs(context).await),
+        FourLetterCommandKind::WatchesByPath => Some(watches::wchp(context).await),
+        FourLetterCommandKind::WatchesBySession => Some(watches::wchc(context).await),
+        FourLetterCommandKind::Monitor => monitor::mntr(context).await,
     }
 }
 
@@ -110,7 +110,7 @@ fn read_write(context: &ServerContext) -> &'static str {
     }
 }
 
-fn find(word: &str) -> Option<FourLetterHandler> {
+fn find(word: &str) -> Option<FourLetterCommandKind> {
     let text: fn(&ServerContext) -> String = match word {
         "ruok" => |_| "imok".to_owned(),
         "isro" => |context| read_write(context).to_owned(),
@@ -122,15 +122,15 @@ fn find(word: &str) -> Option<FourLetterHandler> {
         "crst" => server::crst,
         "srst" => server::srst,
         "gtmk" => |context| context.trace_mask.load(Ordering::Relaxed).to_string(),
-        "stmk" => return Some(FourLetterHandler::SetTraceMask),
-        "conf" => return Some(FourLetterHandler::Configuration),
-        "dirs" => return Some(FourLetterHandler::Directories),
-        "dump" => return Some(FourLetterHandler::Dump),
-        "wchs" => return Some(FourLetterHandler::WatchSummary),
-        "wchp" => return Some(FourLetterHandler::WatchesByPath),
-        "wchc" => return Some(FourLetterHandler::WatchesBySession),
-        "mntr" => return Some(FourLetterHandler::Monitor),
+        "stmk" => return Some(FourLetterCommandKind::SetTraceMask),
+        "conf" => return Some(FourLetterCommandKind::Configuration),
+        "dirs" => return Some(FourLetterCommandKind::Directories),
+        "dump" => return Some(FourLetterCommandKind::Dump),
+        "wchs" => return Some(FourLetterCommandKind::WatchSummary),
+        "wchp" => return Some(FourLetterCommandKind::WatchesByPath),
+        "wchc" => return Some(FourLetterCommandKind::WatchesBySession),
+        "mntr" => return Some(FourLetterCommandKind::Monitor),
         _ => return None,
     };
-    Some(FourLetterHandler::Text(text))
+    Some(FourLetterCommandKind::Text(text))
 }

@@ -39,12 +39,12 @@ struct WriteLatencyTrackerState {
     /// The last transaction of each batch that is not applied yet, with the leader's wall-clock time in its header.
     unapplied: VecDeque<(Zxid, i64)>,
     applied: Zxid,
-    learners: Vec<LearnerLagTracker>,
+    learners: Vec<PerLearnerMetrics>,
 }
 
 /// The leader's metrics for one learner: its replication progress, and a histogram of its ACK latency.
 #[derive(Debug)]
-struct LearnerLagTracker {
+struct PerLearnerMetrics {
     progress: LearnerProgress,
     ack_latency: Arc<Histogram>,
     /// Whether the current call of `record_learners` has seen the learner. That call removes the learners it has not
@@ -175,7 +175,7 @@ impl WriteLatencyTracker {
     /// [`LearnerLag::ack_latency`] is left empty.
     pub(crate) fn learners(&self, now_ms: u64) -> Vec<(LearnerLag, Arc<Histogram>)> {
         let state = self.state.lock();
-        let describe = |LearnerLagTracker { progress, ack_latency, .. }: &LearnerLagTracker| {
+        let describe = |PerLearnerMetrics { progress, ack_latency, .. }: &PerLearnerMetrics| {
             let LearnerProgress { id, is_observer, is_synced, acked, .. } = *progress;
             let due = if is_observer { &state.committed } else { &state.proposed };
             let mut lag = LearnerLag { id, is_observer, is_synced, ..LearnerLag::default() };
@@ -199,7 +199,7 @@ impl WriteLatencyTrackerState {
             let index = self.index_of(progress.id).unwrap_or_else(|index| {
                 let progress = LearnerProgress { is_synced: false, ..progress };
                 self.learners
-                    .insert(index, LearnerLagTracker { progress, ack_latency: Arc::default(), is_connected: true });
+                    .insert(index, PerLearnerMetrics { progress, ack_latency: Arc::default(), is_connected: true });
                 index
             });
             let learner = &mut self.learners[index];

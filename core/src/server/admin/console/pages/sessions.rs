@@ -30,7 +30,7 @@ const KINDS: [(WatcherKind, &str); 4] = [
 
 /// A session id and its timeout in milliseconds.
 type SessionRow = (i64, i32);
-type SessionColumn<'a> = ConsoleTableColumn<'a, SessionRow>;
+type ConsoleSessionColumn<'a> = ConsoleTableColumn<'a, SessionRow>;
 
 pub(super) fn list(request: &ConsoleRequest) -> Html {
     let (clients, wanted) = (SessionConnectionLookup::with_rates(request), request.params.text("filter").trim());
@@ -61,25 +61,25 @@ pub(super) fn list(request: &ConsoleRequest) -> Html {
 }
 
 /// Returns the columns of the list.
-fn columns<'a>(request: &'a ConsoleRequest, clients: &'a SessionConnectionLookup) -> Vec<SessionColumn<'a>> {
+fn columns<'a>(request: &'a ConsoleRequest, clients: &'a SessionConnectionLookup) -> Vec<ConsoleSessionColumn<'a>> {
     let (shared, now_ms) = (&request.context.shared, request.context.clock.monotonic_ms());
     let ephemerals = move |row: &SessionRow| Some(shared.tree().ephemeral_count_of(row.0) as f64);
     let watches = move |row: &SessionRow| Some(shared.watches().path_count_of(clients.local.get(&row.0)?.0) as f64);
     let idle_ms =
         move |row: &SessionRow| Some(now_ms.saturating_sub(clients.local.get(&row.0)?.1.last_activity_ms()) as f64);
     vec![
-        SessionColumn::text("Session", |row| format!("{:016x}", row.0), |row| session_link(row.0)),
-        SessionColumn::text(
+        ConsoleSessionColumn::text("Session", |row| format!("{:016x}", row.0), |row| session_link(row.0)),
+        ConsoleSessionColumn::text(
             "From",
             move |row| clients.address(row.0).unwrap_or_default(),
             move |row| clients.origin(row.0),
         ),
-        SessionColumn::number("Requests/s", move |row| clients.sample(row.0)?.per_second, decimal),
-        SessionColumn::number("Requests", move |row| Some(clients.sample(row.0)?.received as f64), number),
-        SessionColumn::number("Ephemerals", ephemerals, number),
-        SessionColumn::number("Watches", watches, number),
-        SessionColumn::number("Idle for", idle_ms, |ms| duration(ms as i64)),
-        SessionColumn::number("Timeout", |row| Some(f64::from(row.1)), |ms| seconds(ms as i32)),
+        ConsoleSessionColumn::number("Requests/s", move |row| clients.sample(row.0)?.per_second, decimal),
+        ConsoleSessionColumn::number("Requests", move |row| Some(clients.sample(row.0)?.received as f64), number),
+        ConsoleSessionColumn::number("Ephemerals", ephemerals, number),
+        ConsoleSessionColumn::number("Watches", watches, number),
+        ConsoleSessionColumn::number("Idle for", idle_ms, |ms| duration(ms as i64)),
+        ConsoleSessionColumn::number("Timeout", |row| Some(f64::from(row.1)), |ms| seconds(ms as i32)),
     ]
 }
 

@@ -58,7 +58,7 @@ fn context(throttle: &ThrottleConfig) -> (Arc<ServerContext>, Receiver<EventLoop
         connect_requests: ConnectRequestThrottle::new(throttle.connect_requests.clone()),
         read_only: Arc::default(),
         roles: tokio::sync::watch::channel(crate::zab::ZabRole::Leading { epoch: 0 }).1,
-        actions: crate::server::context::actions::SharedOperatorActionState::default(),
+        actions: crate::server::context::actions::ServerOperatorActionState::default(),
         trace_mask: AtomicI64::new(0),
         stop: CancellationToken::new(),
         tasks: TaskTracker::new(),

@@ -6,7 +6,7 @@ use maud::{Html, ToHtml, html};
 
 use super::{bytes, milliseconds};
 use crate::inspect::activity::{
-    ActivityReportClientInfo, IdentityTrafficReport, LatencyBreakdown, SlowRequest, TrafficRankings, TrafficRates,
+    ActivityReportClientInfo, IdentityTrafficEntry, LatencyBreakdown, SlowRequest, TrafficRankings, TrafficRates,
 };
 use crate::inspect::text::duration;
 use crate::server::admin::console::context::ConsoleRequest;
@@ -39,8 +39,8 @@ struct ConsoleSlowRequestRow<'a> {
     age_ms: i64,
 }
 
-type TrafficColumn<'a> = ConsoleTableColumn<'a, TrafficRow>;
-type SlowRequestColumn<'a> = ConsoleTableColumn<'a, ConsoleSlowRequestRow<'a>>;
+type ConsoleTrafficColumn<'a> = ConsoleTableColumn<'a, TrafficRow>;
+type ConsoleSlowRequestColumn<'a> = ConsoleTableColumn<'a, ConsoleSlowRequestRow<'a>>;
 
 pub(super) fn cards(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Html {
     let window = request.params.text("window");
@@ -84,10 +84,14 @@ fn clients(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficR
         })
     });
     let first = vec![
-        TrafficColumn::text("Client", |row| row.client.address.clone().unwrap_or_default(), |row| client(&row.client)),
-        TrafficColumn::text("Member", |row| row.member.clone(), |row| row.member.to_html()),
+        ConsoleTrafficColumn::text(
+            "Client",
+            |row| row.client.address.clone().unwrap_or_default(),
+            |row| client(&row.client),
+        ),
+        ConsoleTrafficColumn::text("Member", |row| row.member.clone(), |row| row.member.to_html()),
     ];
-    let end = TrafficColumn::plain("", |row| {
+    let end = ConsoleTrafficColumn::plain("", |row| {
         let button = |session| operator::button(request, "end-session", &[("id", session)], "End session");
         row.client.session.as_deref().map_or_default(button)
     });
@@ -95,7 +99,7 @@ fn clients(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficR
 }
 
 fn identities(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRankings)]) -> Html {
-    let merged = IdentityTrafficReport::merge(hitters.iter().flat_map(|(_, hitters)| &hitters.identities));
+    let merged = IdentityTrafficEntry::merge(hitters.iter().flat_map(|(_, hitters)| &hitters.identities));
     let rows = merged.into_iter().map(|entry| TrafficRow {
         client: ActivityReportClientInfo { identity: entry.identity, ..ActivityReportClientInfo::default() },
         rates: entry.rates,
@@ -104,13 +108,13 @@ fn identities(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &Traff
         ..TrafficRow::default()
     });
     let name = |row: &TrafficRow| row.client.identity.clone().unwrap_or_default();
-    let first = vec![TrafficColumn::text("Identity", name, |row| {
+    let first = vec![ConsoleTrafficColumn::text("Identity", name, |row| {
         html! {
             @if let Some(identity) = &row.client.identity { span.path { (shorten(identity, 80)) } }
             @else { small { "hidden identities" } }
         }
     })];
-    let limit = TrafficColumn::plain("", |row| {
+    let limit = ConsoleTrafficColumn::plain("", |row| {
         let button = |identity| operator::button(request, "limit", &[("identity", identity)], "Limit");
         row.client.identity.as_deref().map_or_default(button)
     });
@@ -127,12 +131,12 @@ fn paths(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRan
         ..TrafficRow::default()
     });
     let name = |row: &TrafficRow| row.path.clone().unwrap_or_default();
-    let first = vec![TrafficColumn::text("Path", name, |row| {
+    let first = vec![ConsoleTrafficColumn::text("Path", name, |row| {
         html! { (path(row.path.as_deref())) @if row.is_subtree { " " small.time { "and below" } } }
     })];
     let last = [
-        TrafficColumn::plain("Mostly", |row| row.op.to_html()),
-        TrafficColumn::plain("Main writer", |row| {
+        ConsoleTrafficColumn::plain("Mostly", |row| row.op.to_html()),
+        ConsoleTrafficColumn::plain("Main writer", |row| {
             html! { @if row.client != ActivityReportClientInfo::default() { (client(&row.client)) } }
         }),
     ];
@@ -164,16 +168,16 @@ fn merge_by_path(rows: impl Iterator<Item = TrafficRow>) -> Vec<TrafficRow> {
 fn ranking<'a>(
     request: &ConsoleRequest,
     (id, title): (&'static str, &str),
-    mut first: Vec<TrafficColumn<'a>>,
-    last: [TrafficColumn<'a>; 2],
+    mut first: Vec<ConsoleTrafficColumn<'a>>,
+    last: [ConsoleTrafficColumn<'a>; 2],
     mut rows: Vec<TrafficRow>,
 ) -> Html {
     first.extend([
-        TrafficColumn::number("Messages/s", |row| Some(row.rates.messages_per_s()), decimal),
-        TrafficColumn::number("Requests/s", |row| Some(row.rates.requests_per_s), decimal),
-        TrafficColumn::number("Writes/s", |row| Some(row.rates.writes_per_s), decimal),
-        TrafficColumn::number("Events/s", |row| Some(row.rates.watch_events_per_s), decimal),
-        TrafficColumn::number("Bytes/s", |row| Some(row.rates.bytes_per_s), bytes),
+        ConsoleTrafficColumn::number("Messages/s", |row| Some(row.rates.messages_per_s()), decimal),
+        ConsoleTrafficColumn::number("Requests/s", |row| Some(row.rates.requests_per_s), decimal),
+        ConsoleTrafficColumn::number("Writes/s", |row| Some(row.rates.writes_per_s), decimal),
+        ConsoleTrafficColumn::number("Events/s", |row| Some(row.rates.watch_events_per_s), decimal),
+        ConsoleTrafficColumn::number("Bytes/s", |row| Some(row.rates.bytes_per_s), bytes),
     ]);
     first.extend(last);
     let table = SortableHtmlTable { id, default: "Messages/s", columns: first };
@@ -184,8 +188,8 @@ fn ranking<'a>(
     }
 }
 
-fn mostly<'a>() -> TrafficColumn<'a> {
-    TrafficColumn::plain("Mostly", |row| html! { (row.op) " " (path(row.path.as_deref())) })
+fn mostly<'a>() -> ConsoleTrafficColumn<'a> {
+    ConsoleTrafficColumn::plain("Mostly", |row| html! { (row.op) " " (path(row.path.as_deref())) })
 }
 
 fn slow_requests(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> Html {
@@ -199,14 +203,17 @@ fn slow_requests(request: &ConsoleRequest, members: &[ConsoleMemberStatus]) -> H
     }
     rows.retain(|row| row.age_ms <= MAX_SLOW_AGE_MS);
     let stage = |name, of: fn(LatencyBreakdown) -> u64| {
-        SlowRequestColumn::number(name, move |row| row.request.split.map(|split| of(split) as f64), milliseconds)
+        ConsoleSlowRequestColumn::number(name, move |row| row.request.split.map(|split| of(split) as f64), milliseconds)
     };
     let columns = vec![
-        SlowRequestColumn::plain("Request", |row| html! { (row.request.op) " " (path(row.request.path.as_deref())) }),
-        SlowRequestColumn::plain("Client", |row| client(&row.request.client)),
-        SlowRequestColumn::text("Member", |row| row.member.clone(), |row| row.member.to_html()),
-        SlowRequestColumn::number("Age", |row| Some(row.age_ms as f64), |ms| duration(ms as i64)),
-        SlowRequestColumn::number("Total", |row| Some(row.request.total_ms as f64), milliseconds),
+        ConsoleSlowRequestColumn::plain(
+            "Request",
+            |row| html! { (row.request.op) " " (path(row.request.path.as_deref())) },
+        ),
+        ConsoleSlowRequestColumn::plain("Client", |row| client(&row.request.client)),
+        ConsoleSlowRequestColumn::text("Member", |row| row.member.clone(), |row| row.member.to_html()),
+        ConsoleSlowRequestColumn::number("Age", |row| Some(row.age_ms as f64), |ms| duration(ms as i64)),
+        ConsoleSlowRequestColumn::number("Total", |row| Some(row.request.total_ms as f64), milliseconds),
         stage("Queue", |split| split.queue_ms),
         stage("Fsync", |split| split.fsync_ms),
         stage("Quorum", |split| split.quorum_ms),
