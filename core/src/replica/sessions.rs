@@ -415,7 +415,7 @@ impl Replica {
         self.leading.close_queue.deferred(session)
     }
 
-    /// Proposes the deletion of one batch of ephemeral znodes if deleting all those of `session` would exceed
+    /// Proposes the deletion of one batch of `session`'s ephemeral znodes if deleting them all would exceed
     /// `work_per_iteration`. Returns whether it did.
     ///
     /// The session is first marked as closing in the log. After a failover, the next leader then finishes the close and

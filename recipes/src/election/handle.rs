@@ -207,7 +207,7 @@ impl ElectionHandle {
     /// that use [`ElectionNamingScheme::Latch`].
     ///
     /// If the leader resigns before the request arrives, its successor is asked. After three such attempts, this
-    /// returns the last leader, which has resigned without a request.
+    /// returns the last leader, which has resigned without a request. The current leader has then not been asked.
     ///
     /// # Cancel safety
     /// If the future is dropped, the request may or may not have been made.

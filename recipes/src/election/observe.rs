@@ -149,7 +149,7 @@ impl WatchedStateSource for CurrentLeaderReader {
             if attempts > MAX_CACHED_ATTEMPTS
                 && let Some(leader) = self.read_unwatched().await?
             {
-                // Without watches, `changed` resolves at once.
+                // Without watches, `changed` resolves at once, so the next read tries to set them again.
                 self.watches.clear();
                 self.candidates.clear();
                 return Ok(Some(leader));

@@ -208,7 +208,7 @@ impl LockHandle {
     /// ignore it unless it set [`LockBuilder::revoke_after`]. The request overwrites the holder's payload.
     ///
     /// If the holder releases before the request arrives, its successor is asked. After three such attempts, this
-    /// returns the last holder, which has released without a request.
+    /// returns the last holder, which has released without a request. The current holder has then not been asked.
     ///
     /// With an empty `reason`, the request is identical to that of Curator's `Revoker`, so Curator holders recognize
     /// it. Only this crate recognizes a request with a reason.

@@ -251,7 +251,8 @@ impl<T: Send + Sync + 'static> Queue<T> {
         self.consumer.take().await
     }
 
-    /// Claims an item if the connected server has a free one, and returns `None` otherwise.
+    /// Claims an item if the connected server has a free one, and returns `None` otherwise. Before ZooKeeper 3.6, it
+    /// can overlook an item that is put during the call.
     ///
     /// This does not wait for an item, but it does wait for a connection. A claim is a write, so on a read-only server
     /// it waits for a writable one if there is a free item that this client can read.

@@ -114,7 +114,8 @@ impl RwLockHandle {
     /// keeps running.
     ///
     /// If the holders release before the request arrives, their successors are asked. After three such attempts, this
-    /// returns the last holders, which have released without a request.
+    /// returns the last holders, which have released without a request. The current holders have then not been
+    /// asked.
     ///
     /// With an empty `reason`, the request is identical to that of Curator's `Revoker`, so Curator holders recognize
     /// it. Only this crate recognizes a request with a reason.

@@ -40,7 +40,7 @@ pub(crate) async fn request(
 }
 
 /// Writes a revocation request to the first contender in the queue. Returns that contender, or `None` if the queue is
-/// empty. In the last of [`MAX_REVOCATION_ATTEMPTS`], the contender may have left without receiving the request.
+/// empty. After [`MAX_REVOCATION_ATTEMPTS`] misses, returns the last contender, which did not receive the request.
 pub(crate) async fn request_first(
     client: &Client,
     directory: &str,

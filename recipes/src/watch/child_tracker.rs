@@ -43,7 +43,7 @@ enum ChildChangeWatchState {
 
 /// Whether a server has refused this session's `addWatch` as unimplemented. Stored with [`Client::extension`].
 ///
-/// ZooKeeper 3.5 also closes the connection, which suspends all guards of the session. So the request is not repeated.
+/// ZooKeeper 3.5 also closes the connection, which interrupts all recipes of the session. So the request is not repeated.
 #[derive(Default)]
 struct AddWatchUnsupportedFlag(AtomicBool);
 
@@ -215,7 +215,7 @@ impl ChildChangeWatch {
     }
 }
 
-/// Returns the new watch, or `None` if the caller must try again, with one-shot watches if the server has no others.
+/// Returns the new watch, or `None` after a retryable error or if the server does not support `addWatch`.
 async fn await_add_watch(client: &Client, watching: Call<PersistentWatch>) -> Result<Option<PersistentWatch>, Error> {
     match watching.await {
         Err(error) if error.code() == Some(ErrorCode::Unimplemented) => {

@@ -91,19 +91,24 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
                     request.responder.iter().for_each(|responder| responder.replied(header.zxid));
                     self.on_reply(now, request, header.err, reader.rest());
                 }
-                None => {
-                    // ZooKeeper rejects an unknown operation ahead of earlier replies, and then closes the connection.
-                    // The caller needs that error, because it would retry after a connection loss.
-                    if header.err == ErrorCode::Unimplemented.code()
-                        && let Some(request) = self.pending.take_out_of_order(xid)
-                    {
-                        self.on_reply(now, request, header.err, reader.rest());
-                    }
-                    self.drop_connection(now, &format!("reply with xid {xid} is out of order"));
-                }
+                None => self.on_out_of_order_reply(now, &header),
             },
         }
         Ok(())
+    }
+
+    fn on_out_of_order_reply(&mut self, now: TimeSinceSessionStart, header: &ReplyHeader) {
+        // ZooKeeper rejects an unknown operation ahead of earlier replies, and then closes the connection. The caller
+        // needs that error, because it would retry after a connection loss.
+        if header.err == ErrorCode::Unimplemented.code()
+            && let Some(request) = self.pending.take_out_of_order(header.xid)
+        {
+            self.on_reply(now, request, header.err, Bytes::new());
+        }
+        // A reply to `closeSession` ends the session.
+        if !self.is_ended() {
+            self.drop_connection(now, &format!("reply with xid {} is out of order", header.xid));
+        }
     }
 
     fn on_reply(&mut self, now: TimeSinceSessionStart, request: OutstandingRequest<T, W>, err: i32, record: Bytes) {

@@ -31,7 +31,7 @@ impl AclGrantIndex {
     pub(super) fn permits(&mut self, config: &AuthConfig, ids: &[Id], cost: &mut usize) -> bool {
         *cost += ids.iter().map(|id| id.scheme.len() + id.id.len()).sum::<usize>() * search_steps(&self.positions);
         let wildcards = [("world", "anyone")].into_iter().chain(config.any_sasl_user.as_deref().map(|id| ("sasl", id)));
-        // The first entry is always a candidate, so that `permits` can apply the rules that need no matching entry.
+        // The first entry is always a candidate, because the superuser and `skipACL` need no matching entry.
         let found = ids.iter().map(sort_key).chain(wildcards).filter_map(|key| self.find(key));
         let is_granted = self
             .acl

@@ -13,6 +13,8 @@ const MAX_CHEAP_COST: usize = 1024;
 const MAX_CHEAP_ENTRIES: usize = MAX_CHEAP_COST / 12;
 /// The number of entries from which a binary search is faster than a scan.
 const MIN_INDEXED_ENTRIES: usize = 8;
+/// The number of identities for which an ACL is scanned before it is indexed. Sorting costs about that many scans.
+const MAX_SCANNED_IDS: usize = 32;
 /// The number of verdicts at which the cache is cleared. One transaction can notify many clients about many znodes.
 const MAX_VERDICTS: usize = 1 << 16;
 
@@ -21,12 +23,14 @@ const MAX_VERDICTS: usize = 1 << 16;
 pub struct AclVerdictCache {
     /// Each value holds its ACL, so that no other ACL can be allocated at the address in the key.
     verdicts: BTreeMap<AclVerdictCacheKey, (Arc<[Acl]>, bool)>,
-    /// An index for each ACL address and permission that was checked for a `client`, because more clients may follow.
+    /// The number of identities checked so far, by the ACL's memory address and the permission bits.
+    checked_ids: BTreeMap<(usize, i32), usize>,
+    /// Indexes of the ACLs that were checked for more than `MAX_SCANNED_IDS` identities, keyed like `checked_ids`.
     indexes: BTreeMap<(usize, i32), AclGrantIndex>,
     cost: usize,
 }
 
-/// The address of an ACL, the client and the permission bits. The tree interns ACLs, so equal ones share an address.
+/// The memory address of an ACL, the client and the permission bits. The tree interns ACLs, so equal ones share an address.
 type AclVerdictCacheKey = (usize, Option<u64>, i32);
 
 impl AclVerdictCache {
@@ -50,7 +54,9 @@ impl AclVerdictCache {
         }
         let (address, mut cost) = (Arc::as_ptr(acl).addr(), 0);
         let (_, is_permitted) = self.verdicts.entry((address, client, needed.0)).or_insert_with(|| {
-            let is_permitted = if client.is_some() && acl.len() >= MIN_INDEXED_ENTRIES {
+            let checked_ids = self.checked_ids.entry((address, needed.0)).or_default();
+            *checked_ids += ids.len().max(1);
+            let is_permitted = if *checked_ids > MAX_SCANNED_IDS && acl.len() >= MIN_INDEXED_ENTRIES {
                 let index = self.indexes.entry((address, needed.0));
                 index.or_insert_with(|| AclGrantIndex::new(acl, needed, &mut cost)).permits(config, ids, &mut cost)
             } else {
@@ -136,7 +142,8 @@ mod tests {
         for client in 0..400 {
             let ids = [Id::new("ip", "127.0.0.1"), user(client)];
             assert_eq!(cache.permits(&config, &acl, Some(client), &ids, Perms::READ), client < 200);
+            assert_eq!(cache.indexes.is_empty(), client < 16, "sorting must not slow down an event with few watchers");
         }
-        assert!(cache.cost() < 40 * check_cost(&acl, &[]));
+        assert!(cache.cost() < 80 * check_cost(&acl, &[]));
     }
 }

@@ -14,6 +14,7 @@ use super::task_ref::TaskRef;
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_channel::request_channel;
 use crate::common::retry::{Backoff, if_exists, is_watch_limit, until_answered};
+use crate::common::server_clock::connection_id;
 use crate::common::weak_value_map::WeakValueMap;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS};
 use crate::master_worker::record::{TaskOutcomeRecord, is_keyed};
@@ -120,11 +121,14 @@ impl TaskBatcherHandle {
         let not_found = || Error::TaskNotFound { task: task.name.clone() };
         let has_status = |children: &[String]| children.iter().any(|child| child == STATUS);
         loop {
+            let connection = connection_id(&self.client);
             match until_answered(|| self.client.get_children_and_watch(&path)).await {
                 Ok((_, stat, _)) if task.predates(&stat) => return Err(not_found()),
                 Ok((children, _, watch)) if has_status(&children) => return Ok(Some(watch)),
                 Ok((_, _, watch)) => {
-                    if watch.changed().await.kind == WatchedEventKind::NodeChildrenChanged {
+                    let has_new_child = watch.changed().await.kind == WatchedEventKind::NodeChildrenChanged;
+                    // A restored watch also reports that event if the key has been reused for a new task.
+                    if has_new_child && (!is_keyed(&task.name) || connection_id(&self.client) == connection) {
                         return Ok(None);
                     }
                 }

@@ -61,6 +61,17 @@ fn unimplemented_error_reaches_its_call_even_out_of_order() {
 }
 
 #[test]
+fn out_of_order_error_for_a_close_leaves_the_session_closed() {
+    let mut harness = ClientSessionHarness::connected(1);
+    let _calls = (harness.write(), harness.close());
+    assert_eq!(harness.ops().last(), Some(&OpCode::CloseSession));
+    harness.log();
+    harness.reply(2, -1, ErrorCode::Unimplemented.code());
+    harness.advance(Duration::from_secs(5));
+    assert_eq!((harness.state(), harness.connects()), (SessionState::Closed, 0));
+}
+
+#[test]
 fn an_abandoned_call_is_not_sent_or_its_reply_is_ignored() {
     let mut harness = ClientSessionHarness::connected(1);
     let (sent, queued, other) = (harness.read(), harness.read(), harness.read());
