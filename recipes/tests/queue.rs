@@ -126,7 +126,7 @@ async fn only_consumer_keeps_the_order_when_its_next_item_is_deleted() -> TestRe
     Ok(())
 }
 
-/// Otherwise a consumer that is further from the servers than another would always find the first item finished.
+/// If consumers always picked the first item, a distant one would always find it finished by a nearer one.
 #[tokio::test]
 async fn consumer_picks_at_random_after_another_has_finished_its_next_item() -> TestResult {
     let service = TestService::start().await?;

@@ -32,7 +32,7 @@ use crate::wire::txn::SessionPassword;
 use crate::wire::{CreateMode, ErrorCode, Id, OpCode};
 use crate::zab::{QuorumLinkId, ZabInput};
 
-/// The capacity of a [`BoundedSessionSet`] set.
+/// The capacity of a [`BoundedSessionSet`].
 const MAX_RECENT_SESSIONS: usize = 100_000;
 
 /// The scheme of the identity that a learner appends to a local session's requests. Its id is the session's password.

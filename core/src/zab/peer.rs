@@ -46,7 +46,7 @@ pub(super) enum ZabRoleState {
     Learning(Box<Learner>),
 }
 
-/// How often a member has refused to sync with a leader since it last served clients (see `refusal.rs`).
+/// A member's refusals to sync with a leader since it last served clients (see `refusal.rs`).
 #[derive(Debug, Default)]
 pub(super) struct RefusedLeaderSyncState {
     pub(super) count: u32,

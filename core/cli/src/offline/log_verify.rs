@@ -465,7 +465,8 @@ mod tests {
         (is_intact, String::from_utf8(out).unwrap())
     }
 
-    /// Regression test: without watermarks, a fuzzy snapshot passed although the log ended before its digest.
+    /// Regression test: in a directory with no `watermarks` file, a fuzzy snapshot passed although the log ended before
+    /// the zxid of the snapshot's digest.
     #[test]
     fn replay_must_reach_the_digest_of_a_fuzzy_snapshot() {
         let (is_intact, output) = replay(&fuzzy_fixture::disk(), fuzzy_fixture::DIR, false);
@@ -528,7 +529,7 @@ mod tests {
     }
 
     /// Asserts that `log verify`, `snapshot verify --replay` on the oldest snapshot and the server agree on a directory
-    /// without watermarks, whose newest snapshot is at `zxid` and was changed by `damage`.
+    /// with no `watermarks` file, whose newest snapshot is at `zxid` and was changed by `damage`.
     fn assert_recoverable(zxid: Zxid, damage: impl Fn(&mut Vec<u8>), is_recoverable: bool) {
         let (disk, dir, mut tree) = (data_directory(), Path::new(DIR), DataTree::new());
         disk.remove(&dir.join(storage::WATERMARKS_FILE)).unwrap();
@@ -543,7 +544,7 @@ mod tests {
         assert_eq!([log, snapshot, server], [is_recoverable; 3], "{zxid}");
     }
 
-    /// Regression test: without watermarks, both tools printed `ok` although only a corrupt snapshot had some
+    /// Regression test: with no `watermarks` file, both tools printed `ok` although only a corrupt snapshot had some
     /// transactions, as after a SNAP sync.
     #[test]
     fn log_must_contain_the_zxid_of_a_corrupt_snapshot() {

@@ -20,7 +20,7 @@ pub type ShellEventPrintFn = Arc<dyn Fn(String) + Send + Sync>;
 
 /// The kind of change that a watch fires on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ShellWatchKind {
+pub(super) enum ShellWatchTrigger {
     /// Changes to the list of children.
     Children,
     /// Changes to the data, and creation or deletion of the znode.
@@ -84,13 +84,13 @@ impl ShellWatches {
     }
 
     /// Registers a one-shot watch and prints its event when it fires.
-    pub(super) fn add(&self, path: &str, target: ShellWatchKind, watch: OneshotWatch) {
+    pub(super) fn add(&self, path: &str, target: ShellWatchTrigger, watch: OneshotWatch) {
         self.add_stream(path, target, stream::once(watch.changed()).boxed());
     }
 
     /// Registers a persistent watch and prints each of its events.
     pub(super) fn add_persistent(&self, path: &str, watch: PersistentWatch) {
-        self.add_stream(path, ShellWatchKind::Both, watch.boxed());
+        self.add_stream(path, ShellWatchTrigger::Both, watch.boxed());
     }
 
     /// Waits until the events that the client has already received are passed to the [`ShellEventPrintFn`].
@@ -115,7 +115,7 @@ impl ShellWatches {
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, all).await;
     }
 
-    fn add_stream(&self, path: &str, target: ShellWatchKind, events: BoxStream<'static, WatchedEvent>) {
+    fn add_stream(&self, path: &str, target: ShellWatchTrigger, events: BoxStream<'static, WatchedEvent>) {
         self.is_used.store(true, Ordering::Relaxed);
         self.send(ShellWatchTaskMessage::Add(ShellWatch { path: path.to_owned(), target, events }));
     }
@@ -173,7 +173,7 @@ impl ShellWatchMultiplexer {
     }
 
     fn push(&mut self, watch: ShellWatch) {
-        self.persistent_count += usize::from(watch.target == ShellWatchKind::Both);
+        self.persistent_count += usize::from(watch.target == ShellWatchTrigger::Both);
         self.watches.push(watch);
     }
 
@@ -197,9 +197,9 @@ impl ShellWatchMultiplexer {
         }
         for watch in &removed {
             let kind = match watch.target {
-                ShellWatchKind::Children => "ChildWatchRemoved",
-                ShellWatchKind::Data => "DataWatchRemoved",
-                ShellWatchKind::Both => "PersistentWatchRemoved",
+                ShellWatchTrigger::Children => "ChildWatchRemoved",
+                ShellWatchTrigger::Data => "DataWatchRemoved",
+                ShellWatchTrigger::Both => "PersistentWatchRemoved",
             };
             self.output.print(&PrintableWatchEvent { state, kind, path: watch.path.clone() });
         }
@@ -210,7 +210,7 @@ impl ShellWatchMultiplexer {
 /// A one-shot or persistent watch, as a stream of its events. Dropping it removes the watch from the server.
 struct ShellWatch {
     path: String,
-    target: ShellWatchKind,
+    target: ShellWatchTrigger,
     events: BoxStream<'static, WatchedEvent>,
 }
 
@@ -219,8 +219,8 @@ impl ShellWatch {
         self.path == path
             && match kinds {
                 RemoveWatchesFilter::All => true,
-                RemoveWatchesFilter::Children => self.target != ShellWatchKind::Data,
-                RemoveWatchesFilter::Data => self.target != ShellWatchKind::Children,
+                RemoveWatchesFilter::Children => self.target != ShellWatchTrigger::Data,
+                RemoveWatchesFilter::Data => self.target != ShellWatchTrigger::Children,
             }
     }
 }
@@ -272,7 +272,7 @@ mod tests {
         let (print_event, printed) = std::sync::mpsc::channel();
         let watches = ShellWatches::new(Arc::new(move |line| print_event.send(line).unwrap()), false);
         let (state, event) = (SessionState::Connected, data_changed());
-        watches.add_stream("/w", ShellWatchKind::Both, stream::iter([event]).chain(stream::pending()).boxed());
+        watches.add_stream("/w", ShellWatchTrigger::Both, stream::iter([event]).chain(stream::pending()).boxed());
         assert_eq!(watches.remove("/w", RemoveWatchesFilter::All, state).await, 1);
         let lines: Vec<String> = printed.try_iter().collect();
         assert!(
@@ -285,7 +285,7 @@ mod tests {
     async fn fired_one_shot_watch_cannot_be_removed() {
         let watches = ShellWatches::new(Arc::new(|_| {}), false);
         let (state, event) = (SessionState::Connected, data_changed());
-        watches.add_stream("/w", ShellWatchKind::Data, stream::iter([event]).boxed());
+        watches.add_stream("/w", ShellWatchTrigger::Data, stream::iter([event]).boxed());
         assert_eq!(watches.remove("/w", RemoveWatchesFilter::All, state).await, 0);
     }
 
@@ -301,7 +301,7 @@ mod tests {
         for _ in 0..2 {
             // These streams never run out, so the test also checks that the flush ends.
             let events = stream::repeat(data_changed()).boxed();
-            task.push(ShellWatch { path: "/w".to_owned(), target: ShellWatchKind::Both, events });
+            task.push(ShellWatch { path: "/w".to_owned(), target: ShellWatchTrigger::Both, events });
         }
         task.print_pending();
         assert!(printed.try_iter().count() >= 2 * MAX_BUFFERED_EVENTS);

@@ -312,7 +312,12 @@ impl ReceivedSnapshotStore for DiskReceivedSnapshotStore {
         let lineage =
             self.shared.get().map_or(SnapshotAncestryVerdict::Unknown, |shared| shared.lineage(received.tree()));
         if let SnapshotAncestryVerdict::Conflict { path } = &lineage {
-            tracing::warn!(link, path, "the leader's snapshot conflicts with a znode that this member has committed");
+            tracing::warn!(
+                link,
+                path,
+                "the leader's snapshot conflicts with a znode that this member has committed; refusing it unless \
+                 this member may have lost data"
+            );
             let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
         }
         if let Some(slot) = self.waiting.lock().get_mut(&link) {

@@ -9,7 +9,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
 use super::body::ZnodeNameAndData;
-use super::body_allocator::ZnodeBodyAllocator;
+use super::body_allocator::ZnodeNameAndDataAllocator;
 use super::digest;
 use super::node::StoredNode;
 use crate::wire::path;
@@ -32,7 +32,7 @@ const SHARD_BITS: u32 = 8;
 pub(super) struct NodeArena {
     chunks: Vec<Vec<Option<StoredNode>>>,
     free: Vec<u32>,
-    bodies: ZnodeBodyAllocator,
+    bodies: ZnodeNameAndDataAllocator,
     index: Vec<HashTable<PathIndexEntry>>,
     len: usize,
     hasher: FixedState,
@@ -51,7 +51,7 @@ impl NodeArena {
         NodeArena {
             chunks: Vec::new(),
             free: Vec::new(),
-            bodies: ZnodeBodyAllocator::default(),
+            bodies: ZnodeNameAndDataAllocator::default(),
             index: (0..1 << SHARD_BITS).map(|_| HashTable::new()).collect(),
             len: 0,
             hasher: FixedState::with_seed(seed),

@@ -15,7 +15,7 @@ const NO_CELL: u16 = u16::MAX;
 
 /// The location of a body: a page, and a cell within that page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ZnodeBodyCellId {
+pub(super) struct ZnodeNameAndDataLocation {
     pub(super) page: u32,
     pub(super) cell: u8,
 }
@@ -24,8 +24,8 @@ pub(super) struct ZnodeBodyCellId {
 ///
 /// A body of up to [`MAX_SHARED_BYTES`] gets a cell in a page of its size class. A larger one gets its own page.
 #[derive(Debug, Default)]
-pub(super) struct ZnodeBodyAllocator {
-    pages: Vec<ZnodeBodySlabPage>,
+pub(super) struct ZnodeNameAndDataAllocator {
+    pages: Vec<ZnodeNameAndDataPage>,
     /// For each size class, the pages that have a free cell. The last one is used first.
     open_pages: Vec<Vec<u32>>,
     /// Indexes of freed single-body pages, available for reuse.
@@ -34,7 +34,7 @@ pub(super) struct ZnodeBodyAllocator {
 
 /// A page of equal-sized cells.
 #[derive(Debug)]
-struct ZnodeBodySlabPage {
+struct ZnodeNameAndDataPage {
     /// The cells' memory. It is released when the page becomes empty, unless this page will serve the next allocation
     /// of its size class.
     bytes: Box<[u8]>,
@@ -49,19 +49,19 @@ struct ZnodeBodySlabPage {
     has_free_cell: bool,
 }
 
-impl ZnodeBodyAllocator {
+impl ZnodeNameAndDataAllocator {
     /// Allocates a cell of at least `bytes` bytes. Its initial contents are unspecified.
-    pub(super) fn allocate(&mut self, bytes: usize) -> ZnodeBodyCellId {
+    pub(super) fn allocate(&mut self, bytes: usize) -> ZnodeNameAndDataLocation {
         let length = cell_size(bytes);
         if length > MAX_SHARED_BYTES {
-            return ZnodeBodyCellId { page: self.allocate_large(length), cell: 0 };
+            return ZnodeNameAndDataLocation { page: self.allocate_large(length), cell: 0 };
         }
         let class = size_class(length);
         if self.open_pages.len() <= class {
             self.open_pages.resize_with(class + 1, Vec::new);
         }
         let index = self.open_pages[class].last().copied().unwrap_or_else(|| {
-            self.pages.push(ZnodeBodySlabPage::new(length));
+            self.pages.push(ZnodeNameAndDataPage::new(length));
             let index = (self.pages.len() - 1) as u32;
             self.open_pages[class].push(index);
             index
@@ -72,11 +72,11 @@ impl ZnodeBodyAllocator {
             page.has_free_cell = false;
             self.open_pages[class].pop();
         }
-        ZnodeBodyCellId { page: index, cell }
+        ZnodeNameAndDataLocation { page: index, cell }
     }
 
     /// Frees a cell.
-    pub(super) fn free(&mut self, cell_id: ZnodeBodyCellId) {
+    pub(super) fn free(&mut self, cell_id: ZnodeNameAndDataLocation) {
         let Some(page) = self.pages.get_mut(cell_id.page as usize) else { return };
         if page.length > MAX_SHARED_BYTES {
             page.bytes = Box::default();
@@ -100,19 +100,19 @@ impl ZnodeBodyAllocator {
 
     /// Returns whether a body of `bytes` bytes would get a cell of the same size as `cell_id`, so that the cell can be
     /// reused.
-    pub(super) fn fits(&self, cell_id: ZnodeBodyCellId, bytes: usize) -> bool {
+    pub(super) fn fits(&self, cell_id: ZnodeNameAndDataLocation, bytes: usize) -> bool {
         self.pages.get(cell_id.page as usize).is_some_and(|page| page.length == cell_size(bytes))
     }
 
     /// Returns the contents of a cell, which may be longer than the size requested.
-    pub(super) fn get(&self, cell_id: ZnodeBodyCellId) -> &[u8] {
+    pub(super) fn get(&self, cell_id: ZnodeNameAndDataLocation) -> &[u8] {
         let Some(page) = self.pages.get(cell_id.page as usize) else { return &[] };
         let start = usize::from(cell_id.cell) * page.length;
         page.bytes.get(start..start + page.length).unwrap_or_default()
     }
 
-    /// Returns the contents of a cell for writing. See [`ZnodeBodyAllocator::get`].
-    pub(super) fn get_mut(&mut self, cell_id: ZnodeBodyCellId) -> &mut [u8] {
+    /// Returns the contents of a cell for writing. See [`ZnodeNameAndDataAllocator::get`].
+    pub(super) fn get_mut(&mut self, cell_id: ZnodeNameAndDataLocation) -> &mut [u8] {
         let Some(page) = self.pages.get_mut(cell_id.page as usize) else { return &mut [] };
         let start = usize::from(cell_id.cell) * page.length;
         page.bytes.get_mut(start..start + page.length).unwrap_or_default()
@@ -120,7 +120,7 @@ impl ZnodeBodyAllocator {
 
     /// Allocates a page for a single large body.
     fn allocate_large(&mut self, length: usize) -> u32 {
-        let page = ZnodeBodySlabPage { bytes: vec![0; length].into(), used: 1, ..ZnodeBodySlabPage::new(length) };
+        let page = ZnodeNameAndDataPage { bytes: vec![0; length].into(), used: 1, ..ZnodeNameAndDataPage::new(length) };
         if let Some(index) = self.vacant.pop() {
             self.pages[index as usize] = page;
             return index;
@@ -130,9 +130,9 @@ impl ZnodeBodyAllocator {
     }
 }
 
-impl ZnodeBodySlabPage {
+impl ZnodeNameAndDataPage {
     fn new(length: usize) -> Self {
-        ZnodeBodySlabPage {
+        ZnodeNameAndDataPage {
             bytes: Box::default(),
             length,
             used: 0,
@@ -166,7 +166,7 @@ impl ZnodeBodySlabPage {
     }
 
     fn clear(&mut self) {
-        *self = ZnodeBodySlabPage::new(self.length);
+        *self = ZnodeNameAndDataPage::new(self.length);
     }
 }
 
@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     /// Returns the total memory held by all pages, in bytes.
-    fn allocated_bytes(bodies: &ZnodeBodyAllocator) -> usize {
+    fn allocated_bytes(bodies: &ZnodeNameAndDataAllocator) -> usize {
         bodies.pages.iter().map(|page| page.bytes.len()).sum()
     }
 
@@ -216,7 +216,7 @@ mod tests {
     /// remain at the end.
     #[test]
     fn bodies_are_not_overwritten_and_memory_is_released() {
-        let (mut bodies, mut kept, mut random) = (ZnodeBodyAllocator::default(), BTreeMap::new(), 7_u64);
+        let (mut bodies, mut kept, mut random) = (ZnodeNameAndDataAllocator::default(), BTreeMap::new(), 7_u64);
         for round in 0..200_000_u64 {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let (key, length) =

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::DataTree;
 use super::acl_table::AclTableIndex;
-use super::body_allocator::ZnodeBodyCellId;
+use super::body_allocator::ZnodeNameAndDataLocation;
 use crate::wire::{Acl, EphemeralOwnerCodec, Stat, StatPersisted, Zxid};
 
 /// A stored znode, without its name and data. It is kept small because trees often have millions of znodes.
@@ -83,12 +83,12 @@ impl StoredNode {
     }
 
     /// Returns the cell that holds the node's name and data.
-    pub(super) fn body(&self) -> ZnodeBodyCellId {
-        ZnodeBodyCellId { page: self.body_page, cell: self.body_cell }
+    pub(super) fn body(&self) -> ZnodeNameAndDataLocation {
+        ZnodeNameAndDataLocation { page: self.body_page, cell: self.body_cell }
     }
 
     /// Records the cell that holds the node's name and data, and the length of the data.
-    pub(super) fn set_body(&mut self, cell_id: ZnodeBodyCellId, data: Option<&[u8]>) {
+    pub(super) fn set_body(&mut self, cell_id: ZnodeNameAndDataLocation, data: Option<&[u8]>) {
         (self.body_page, self.body_cell) = (cell_id.page, cell_id.cell);
         (self.has_data, self.data_length) = (data.is_some(), data.map_or(0, |data| data.len() as u32));
     }

@@ -14,7 +14,7 @@ use crate::wire::WatchEventType;
 /// The id of a connection that sets watches.
 pub type WatcherId = u64;
 
-/// A watch event to deliver to a set of watchers.
+/// The type and path of a watch event that has fired.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TriggeredWatchEvent<'a> {
     /// The event type.

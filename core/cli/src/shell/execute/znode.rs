@@ -10,7 +10,7 @@ use serde_json::json;
 use super::super::command::ZnodeDataFormat;
 use super::super::format;
 use super::super::json::{self, StatJson, ZnodeDataJson, ZnodeJson};
-use super::super::watches::ShellWatchKind;
+use super::super::watches::ShellWatchTrigger;
 use super::{ShellCommandRunner, ShellExecutionError, ShellExecutionResult};
 use crate::shell::output::{ShellOutputWriter, write_json};
 
@@ -94,7 +94,7 @@ impl ShellCommandRunner<'_> {
             return self.client.get_children_with_stat(path).await;
         }
         let (names, stat, watch) = self.client.get_children_and_watch(path).await?;
-        self.watches.add(path, ShellWatchKind::Children, watch);
+        self.watches.add(path, ShellWatchTrigger::Children, watch);
         Ok((names, stat))
     }
 
@@ -104,7 +104,7 @@ impl ShellCommandRunner<'_> {
             return client.get_data(path).await;
         }
         let (data, stat, watch) = client.get_data_and_watch(path).await?;
-        self.watches.add(path, ShellWatchKind::Data, watch);
+        self.watches.add(path, ShellWatchTrigger::Data, watch);
         Ok((data, stat))
     }
 
@@ -112,7 +112,7 @@ impl ShellCommandRunner<'_> {
     pub(super) async fn stat(&self, path: &str, watch: bool, out: ShellOutputWriter<'_>) -> ShellExecutionResult {
         let stat = if watch {
             let (stat, watch) = self.client.exists_and_watch(path).await?;
-            self.watches.add(path, ShellWatchKind::Data, watch);
+            self.watches.add(path, ShellWatchTrigger::Data, watch);
             stat
         } else {
             self.client.exists(path).await?
