@@ -480,18 +480,21 @@ impl Replica {
         let tree = shared.tree();
         let zxid = self.peer.next_zxid();
         self.leading.pending.begin();
-        self.charge_close(zxid, work::of_paths(&paths));
+        let path_work = work::of_paths(&paths);
         let deletions: Vec<Txn> = paths.into_iter().map(|path| Txn::Delete { path }).collect();
         for deletion in &deletions {
             let header = TxnHeader { zxid, kind: deletion.kind().code(), ..TxnHeader::default() };
             self.leading.pending.stage(&tree, &header, deletion);
         }
         drop(tree);
+        self.charge_close(zxid, path_work);
         self.propose(self.now, 0, 0, Txn::Multi(deletions), TxnOrigin::Internal);
     }
 
-    /// Charges `work` for a close, or a batch of its deletions, that is proposed as `zxid`.
+    /// Charges `work` for a close, or a batch of its deletions, that has just been staged as `zxid`. Also charges the
+    /// znodes that the staging visited to recount quotas.
     pub(super) fn charge_close(&mut self, zxid: Zxid, work: u64) {
+        let work = work + self.leading.pending.recounted_znodes();
         self.work.add(work);
         self.leading.close_queue.in_flight.push_back((zxid, work));
         self.leading.close_queue.in_flight_work += work;

@@ -350,3 +350,20 @@ fn new_sessions_are_refused_while_too_many_wait_for_the_log() {
     assert_eq!(refused.count(), 10);
     assert_ne!(member.connect(ConnId::MAX - 1, 0, None).session_id, 0);
 }
+
+/// Regression test: the subtrees that a session close counted for quotas with invalid stats did not count as work.
+#[test]
+fn quota_recount_in_a_session_close_counts_as_work() {
+    const STATS: &str = "/zookeeper/quota/a/zookeeper_stats";
+    for ephemerals in [1, BUDGET + 1] {
+        let (mut member, session) = TestReplica::connected();
+        member.create_all(session, ["/a", "/zookeeper/quota/a", "/zookeeper/quota/a/zookeeper_limits", STATS], 0);
+        member.create_all(session, (0..200).map(|number| format!("/a/{number}")), 0);
+        member.create_all(session, (0..ephemerals).map(|number| format!("/a/e{number}")), 1);
+        member.call(session, OpCode::SetData, &SetDataRequest { path: STATS.into(), data: None, version: -1 });
+        member.replica.config.work_per_iteration = BUDGET;
+        let before = member.replica.work_done();
+        member.send(CONN, session, OpCode::CloseSession, &Vec::<i32>::new());
+        assert!(member.replica.work_done() > before + 200, "with {ephemerals} ephemeral znodes");
+    }
+}

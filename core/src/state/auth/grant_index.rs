@@ -103,7 +103,7 @@ mod tests {
             [sasl, x509, has_wildcard] in any::<[bool; 3]>(),
         ) {
             let any_sasl_user = has_wildcard.then(|| "any".to_owned());
-            let config = AuthConfig { sasl, x509, any_sasl_user, ..AuthConfig::default() };
+            let config = AuthConfig { sasl, any_sasl_user, x509, ..AuthConfig::default() };
             let mut index = AclGrantIndex::new(&acl.clone().into(), Perms::READ, &mut 0);
             for ids in &clients {
                 prop_assert_eq!(index.permits(&config, ids, &mut 0), permits(&config, &acl, ids, Perms::READ));
