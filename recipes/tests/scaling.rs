@@ -498,3 +498,41 @@ async fn observer_finds_a_leader_whose_term_is_short() -> TestResult {
     while soon("the leader changes", leaders.next()).await?.flatten().ok_or("no leader")?.epoch != last {}
     Ok(())
 }
+
+/// Runs `operation` on a lock that is never free. Its only holder is replaced after round trip number `round_trips`.
+async fn across_one_handover<T>(
+    client: &Client,
+    path: &str,
+    round_trips: usize,
+    operation: impl Future<Output = Result<T, Error>>,
+) -> TestResult<T> {
+    let name = format!("{path}/_c_00000000-0000-0000-0000-000000000000-lock-");
+    let join = || client.create(&name, "", CreateMode::EphemeralSequential);
+    let (holder, mut operation) = (join().await?.path, pin!(operation));
+    for _ in 0..round_trips {
+        // Requests are served in order, so the operation's replies have arrived once this one has.
+        client.exists("/").await?;
+        if let Poll::Ready(result) = futures_util::poll!(&mut operation) {
+            return Ok(result?);
+        }
+    }
+    join().await?;
+    client.delete(&holder, -1).await?;
+    Ok(soon("the operation ends", operation).await??)
+}
+
+/// Regression test: if all listed contenders left before they were read, a held lock was reported as free.
+#[tokio::test]
+async fn held_lock_is_not_reported_as_free_during_a_handover() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    for round_trips in 1..=3 {
+        let paths = ["revoke", "list", "watch"].map(|name| format!("{name}-{round_trips}"));
+        let [revoke, list, watch] = create_znodes(&service, paths.each_ref().map(String::as_str)).await?;
+        let lock = |path: &str| Lock::at(path).on(&client);
+        assert!(across_one_handover(&client, &revoke, round_trips, lock(&revoke).request_revoke("")).await?.is_some());
+        assert_matches!(across_one_handover(&client, &list, round_trips, lock(&list).contenders()).await?[..], [_, ..]);
+        let first_list = async { lock(&watch).watch_contenders().await?.next().await.transpose() };
+        assert_matches!(across_one_handover(&client, &watch, round_trips, first_list).await?.as_deref(), Some([_, ..]));
+    }
+    Ok(())
+}

@@ -11,7 +11,7 @@ use futures_util::stream::{self, Stream};
 use menagerie_core::client::{Client, OneshotWatch};
 use menagerie_core::wire::{Stat, path};
 
-use super::queue::sorted_contenders;
+use super::queue::{contenders, sorted_contenders};
 use crate::common::error::Error;
 use crate::common::number::{is_from_counter, is_overflowed};
 use crate::common::pipeline::PipelinedReads;
@@ -21,6 +21,10 @@ use crate::guard::fence::FencingToken;
 use crate::guard::owner::DurableLockOwnerHeader;
 use crate::guard::revocation_request::{self, RevocationRequest};
 use crate::reliable_write::protected::{ContenderNamingScheme, WaitQueueChildKind};
+
+/// How many times a listing starts over because all listed contenders left before they were read. After that, the queue
+/// is reported as empty, because the listing might otherwise never finish.
+const MAX_TURNOVER_RETRIES: usize = 3;
 
 /// A holder or waiter in the queue of a lock, semaphore or election.
 ///
@@ -75,7 +79,7 @@ pub(crate) async fn list_until(
     naming: &dyn ContenderNamingScheme,
     is_last: &(dyn Fn(&ContenderInfo, Option<&str>) -> bool + Sync),
 ) -> Result<Vec<ContenderInfo>, Error> {
-    let mut names = children_or_empty(client, directory).await?;
+    let (mut names, mut retries) = (children_or_empty(client, directory).await?, 0);
     loop {
         let queue = sorted_contenders(client, naming, directory, names).await?;
         let (found, missing) = read_contenders(client, directory, &queue, is_last).await?;
@@ -83,7 +87,12 @@ pub(crate) async fn list_until(
             return Ok(found);
         }
         names = children_or_empty(client, directory).await?;
-        if !has_replacement(naming, &queue, &missing, &names) {
+        if found.is_empty()
+            && retries < MAX_TURNOVER_RETRIES
+            && !contenders(naming, directory, names.clone())?.is_empty()
+        {
+            retries += 1;
+        } else if !has_replacement(naming, &queue, &missing, &names) {
             return Ok(found);
         }
     }
@@ -183,8 +192,8 @@ impl ContenderStreamState {
                 }
                 Err(error) => return Err(error.into()),
             };
-            // `None` means that a contender has replaced its znode since the listing, as a downgrade does. That change
-            // fires the child watch set above, so the next iteration does not block.
+            // `None` means that the children have changed since the listing. That change fires the child watch set
+            // above, so the next iteration does not block.
             let Some(queue) = self.read_changed(names).await? else { continue };
             if self.last.as_ref() != Some(&queue) {
                 self.last = Some(queue.clone());
@@ -195,7 +204,8 @@ impl ContenderStreamState {
 
     /// Returns the contenders among `names`. Reads only the ones that are new or have been written.
     ///
-    /// Returns `None` if a contender has replaced its znode since the listing, so that a new listing is needed.
+    /// Returns `None` if a new listing is needed, because a contender has replaced its znode, as a downgrade does, or
+    /// because all listed contenders have left and others may have joined.
     async fn read_changed(&mut self, names: Vec<String>) -> Result<Option<Vec<ContenderInfo>>, Error> {
         let ContenderStreamState { client, directory, naming, known, .. } = self;
         let queue = sorted_contenders(client, naming.as_ref(), directory, names).await?;
@@ -211,6 +221,9 @@ impl ContenderStreamState {
             }
         }
         if !missing.is_empty() {
+            if missing.len() == paths.len() {
+                return Ok(None);
+            }
             let current = children_or_empty(client, directory).await?;
             if has_replacement(naming.as_ref(), &queue, &missing, &current) {
                 return Ok(None);
