@@ -99,7 +99,8 @@ impl ContendedLockSampler {
             let (_, lock) = tree.wait_queues(key).next().filter(|(found, _)| *found == key)?;
             let front = queue_front(tree, key, &mut budget).filter(|front| front.czxid == czxid)?;
             let contenders = tree.wait_queue_len(key)?;
-            let path = Some(lock.path()).filter(|path| has_ephemeral_holder(tree, path, lock, contenders))?;
+            let path =
+                lock.path_up_to(MAX_PATH_BYTES).filter(|path| has_ephemeral_holder(tree, path, lock, contenders))?;
             let holder = session_only(front.session);
             let waiters = contenders.saturating_sub(front.holders) as u64;
             Some((front.session, ContendedLockStatus { path, holder, held_ms: now_ms - since_ms, waiters }))
@@ -135,16 +136,15 @@ fn queue_front(tree: &DataTree, key: u32, budget: &mut usize) -> Option<LockHold
     Some(LockHolderSummary { czxid: stat.czxid, session: stat.ephemeral_owner, holders })
 }
 
-/// Returns whether `lock` may be reported: its path is short enough, and its first ephemeral child is really the
-/// holder. In the internal lock of a semaphore, that child only waits for a lease. The holder of a durable lock is a
-/// persistent znode. Only `MAX_EXAMINED_CHILDREN` children are examined for one, so a larger lock is reported only if
-/// all its children are among the ephemeral `contenders`.
+/// Returns whether `lock` may be reported, because its first ephemeral child is really the holder. In the internal lock
+/// of a semaphore, that child only waits for a lease. The holder of a durable lock is a persistent znode. Only
+/// `MAX_EXAMINED_CHILDREN` children are examined for one, so a larger lock is reported only if all its children are
+/// among the ephemeral `contenders`.
 fn has_ephemeral_holder(tree: &DataTree, path: &str, lock: NodeRef<'_>, contenders: usize) -> bool {
     let is_in_semaphore = kazoo_semaphore_path(path).is_some()
         || (path::name(path) == "locks" && tree.node(&path::join(path::parent(path), "leases")).is_some());
     let mut children = lock.children().zip(lock.child_kinds()).take(MAX_EXAMINED_CHILDREN);
-    path.len() <= MAX_PATH_BYTES
-        && !is_in_semaphore
+    !is_in_semaphore
         && (lock.child_count() <= MAX_EXAMINED_CHILDREN || lock.child_count() == contenders)
         && children.all(|(name, kind)| matches!(kind, NodeKind::Ephemeral(_)) || !is_contender(name))
 }
@@ -188,6 +188,14 @@ mod tests {
         let mut monitor = ContendedLockSampler::default();
         monitor.sample(tree, 0);
         stuck(&mut monitor, tree, 6000)
+    }
+
+    #[test]
+    fn lock_with_an_overlong_path_is_not_reported() {
+        for (length, reported) in [(MAX_PATH_BYTES, 1), (MAX_PATH_BYTES + 1, 0)] {
+            let lock = (format!("/a/{}", "b".repeat(length - 3)), vec![("lock-", 1), ("lock-", 2)]);
+            assert_eq!(stuck_after_six_seconds(&tree(&[("/a".to_owned(), Vec::new()), lock])).len(), reported);
+        }
     }
 
     #[test]

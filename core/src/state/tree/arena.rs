@@ -153,15 +153,19 @@ impl NodeArena {
 
     /// Builds a node's full path, which is empty for the root.
     pub(super) fn path(&self, node: &StoredNode) -> String {
-        let up =
-            || std::iter::successors(Some(node), |node| self.get(node.parent)).filter(|node| node.parent != NO_SLOT);
-        let mut path = vec![b'/'; up().map(|node| self.body(node).name.len() + 1).sum()];
+        let mut path = vec![b'/'; self.names_to_root(node).map(|name| name.len() + 1).sum()];
         let mut end = path.len();
-        for name in up().map(|node| self.body(node).name) {
+        for name in self.names_to_root(node) {
             path[end - name.len()..end].copy_from_slice(name);
             end -= name.len() + 1;
         }
         String::from_utf8(path).unwrap_or_default()
+    }
+
+    /// Returns the components of a node's path, from the last to the first.
+    pub(super) fn names_to_root<'a>(&'a self, node: &'a StoredNode) -> impl Iterator<Item = &'a [u8]> {
+        let up = std::iter::successors(Some(node), |node| self.get(node.parent));
+        up.filter(|node| node.parent != NO_SLOT).map(|node| self.body(node).name)
     }
 
     /// Returns the node's contribution to the tree's digest.

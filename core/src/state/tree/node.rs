@@ -203,6 +203,12 @@ impl<'a> NodeRef<'a> {
         if path.is_empty() { "/".to_owned() } else { path }
     }
 
+    /// Returns the full path, or `None` if it is longer than `max_bytes`. The cost is limited by `max_bytes` too.
+    pub fn path_up_to(&self, max_bytes: usize) -> Option<String> {
+        let mut names = self.tree.arena.names_to_root(self.node);
+        names.try_fold(max_bytes, |left, name| left.checked_sub(name.len() + 1)).map(|_| self.path())
+    }
+
     /// Returns the data, or `None` if it is null. Null is distinct from empty data.
     pub fn data(&self) -> Option<&'a [u8]> {
         self.tree.arena.data(self.node)
