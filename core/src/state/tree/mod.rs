@@ -126,6 +126,12 @@ impl DataTree {
         self.paths(self.owners.ephemerals(session))
     }
 
+    /// Like [`DataTree::ephemerals`], but returns a cursor with each path, and starts behind the cursor `after`.
+    pub fn ephemerals_after(&self, session: i64, after: Option<u32>) -> impl Iterator<Item = (u32, String)> {
+        let slots = self.owners.ephemerals_after(session, after);
+        slots.filter_map(|slot| Some((slot, self.arena.path(self.arena.get(slot)?))))
+    }
+
     /// Returns the number of ephemeral znodes that a session owns.
     pub fn ephemeral_count_of(&self, session: i64) -> usize {
         self.owners.ephemeral_count_of(session)

@@ -65,6 +65,12 @@ impl NodeKindIndex {
         self.ephemerals.get(&session).into_iter().flatten().copied()
     }
 
+    /// Returns the slots of a session's ephemeral znodes that follow the slot `after`.
+    pub(super) fn ephemerals_after(&self, session: i64, after: Option<u32>) -> impl Iterator<Item = u32> {
+        let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        self.ephemerals.get(&session).into_iter().flat_map(move |slots| slots.range(range)).copied()
+    }
+
     pub(super) fn ephemeral_count_of(&self, session: i64) -> usize {
         self.ephemerals.get(&session).map_or(0, BTreeSet::len)
     }

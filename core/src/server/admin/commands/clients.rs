@@ -10,7 +10,7 @@ use super::server::server_stats;
 use crate::server::ServerContext;
 use crate::server::context::registry::ConnectionHandle;
 use crate::server::mailbox::EventLoopInput;
-use crate::server::monitor::four_letter::{self, watches};
+use crate::server::monitor::four_letter::{self, dump, watches};
 
 pub(super) fn stats(context: &ServerContext) -> Value {
     merged(server_stats(context), connections(context, false))
@@ -68,11 +68,15 @@ pub(super) fn dump(context: &ServerContext) -> AdminResult {
         expiries.entry(due_ms).or_default().extend(sessions);
     }
     let owners: Vec<i64> = context.shared.tree().sessions_with_ephemerals().collect();
-    let paths = |session| context.shared.tree().ephemerals(session).collect::<Value>();
-    Ok(json!({
-        "expiry_time_to_session_ids": expiries,
-        "session_id_to_ephemeral_paths": owners.into_iter().map(|session| (session.to_string(), paths(session))).collect::<Value>(),
-    }))
+    let with_paths = |session: i64| {
+        let mut paths = Vec::new();
+        block_on(dump::for_each_ephemeral(context, session, |path| paths.push(Value::from(path))));
+        (session.to_string(), paths)
+    };
+    Ok(Value::from_iter([
+        ("expiry_time_to_session_ids", json!(expiries)),
+        ("session_id_to_ephemeral_paths", owners.into_iter().map(with_paths).collect()),
+    ]))
 }
 
 pub(super) fn watch_summary(context: &ServerContext) -> Value {
@@ -81,25 +85,22 @@ pub(super) fn watch_summary(context: &ServerContext) -> Value {
 }
 
 pub(super) fn watches(context: &ServerContext) -> Value {
-    json!({ "session_id_to_watched_paths": by_session(context) })
+    let mut by_session: BTreeMap<i64, Vec<Value>> = BTreeMap::new();
+    block_on(watches::for_each_path(context, |path, sessions| {
+        for session in sessions {
+            by_session.entry(session).or_default().push(path.into());
+        }
+    }));
+    // Move the paths into the result. `json!` would copy them all.
+    let by_session: Value = by_session.into_iter().map(|(session, paths)| (session.to_string(), paths)).collect();
+    Value::from_iter([("session_id_to_watched_paths", by_session)])
 }
 
 pub(super) fn watches_by_path(context: &ServerContext) -> Value {
-    let mut by_path: BTreeMap<String, Vec<i64>> = BTreeMap::new();
-    for (session, paths) in by_session(context) {
-        for path in paths {
-            by_path.entry(path).or_default().push(session);
-        }
-    }
-    json!({ "path_to_session_ids": by_path })
-}
-
-fn by_session(context: &ServerContext) -> BTreeMap<i64, Vec<String>> {
-    let mut by_session: BTreeMap<i64, Vec<String>> = BTreeMap::new();
-    block_on(watches::for_each_path(context, |path, sessions| {
-        for session in sessions {
-            by_session.entry(session).or_default().push(path.to_owned());
-        }
+    let mut by_path = BTreeMap::new();
+    block_on(watches::for_each_path(context, |path, mut sessions| {
+        sessions.sort_unstable();
+        by_path.extend((!sessions.is_empty()).then(|| (path.to_owned(), sessions)));
     }));
-    by_session
+    Value::from_iter([("path_to_session_ids", Value::from_iter(by_path))])
 }

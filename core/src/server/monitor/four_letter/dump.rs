@@ -63,13 +63,14 @@ fn buckets(text: &mut String, context: &ServerContext, label: &str, buckets: BTr
     }
 }
 
-/// Writes the ephemeral znodes of each session. Locks the tree for one session at a time, so that writes continue.
+/// Writes the ephemeral znodes of each session. Locks the tree only briefly, so that writes continue.
 async fn ephemerals(text: &mut String, context: &ServerContext) {
     let sessions: Vec<i64> = context.shared.tree().sessions_with_ephemerals().collect();
     let _ = writeln!(text, "ephemeral nodes dump:\nSessions with Ephemerals ({}):", sessions.len());
     let mut step_start = text.len();
     for session in sessions {
-        ephemerals_of(text, context, session);
+        let _ = writeln!(text, "0x{session:x}:");
+        for_each_ephemeral(context, session, |path| text.extend(["\t", &path, "\n"])).await;
         if text.len() - step_start >= BYTES_PER_STEP {
             step_start = text.len();
             tokio::task::yield_now().await;
@@ -77,11 +78,21 @@ async fn ephemerals(text: &mut String, context: &ServerContext) {
     }
 }
 
-fn ephemerals_of(text: &mut String, context: &ServerContext, session: i64) {
-    let _ = writeln!(text, "0x{session:x}:");
-    let tree = context.shared.tree();
-    for path in tree.ephemerals(session) {
-        let _ = writeln!(text, "\t{path}");
+/// Calls `visit` with the path of each ephemeral znode of `session`. Unlocks the tree and yields after every
+/// `BYTES_PER_STEP`. A znode that is created or deleted meanwhile may or may not be visited.
+pub(crate) async fn for_each_ephemeral(context: &ServerContext, session: i64, mut visit: impl FnMut(String)) {
+    let mut step = |after: Option<u32>| {
+        let mut bytes = 0;
+        context.shared.tree().ephemerals_after(session, after).find_map(|(cursor, path)| {
+            bytes += path.len();
+            visit(path);
+            (bytes >= BYTES_PER_STEP).then_some(cursor)
+        })
+    };
+    let mut cursor = step(None);
+    while cursor.is_some() {
+        tokio::task::yield_now().await;
+        cursor = step(cursor);
     }
 }
 
@@ -110,6 +121,32 @@ pub(crate) fn format_date(unix_ms: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Regression test: the tree stayed locked while all ephemeral znodes of one session were listed.
+    #[cfg(feature = "client")]
+    #[tokio::test]
+    async fn ephemerals_of_one_session_are_listed_in_steps() {
+        use std::task::{Context, Waker};
+
+        use crate::client::Client;
+        use crate::server::{Server, ServerConfig};
+        use crate::wire::CreateMode;
+
+        let directory = tempfile::tempdir().unwrap();
+        let server = Server::start(ServerConfig::for_tests(directory.path())).await.unwrap();
+        let client = Client::connect(format!("127.0.0.1:{}", server.address().port())).await.unwrap();
+        for number in 0..50 {
+            client.create(&format!("/{number:0>10000}"), "", CreateMode::Ephemeral).await.unwrap();
+        }
+        let (mut text, mut steps) = (String::new(), 1);
+        let mut listing = Box::pin(ephemerals(&mut text, &server.context));
+        while listing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+            steps += 1;
+        }
+        drop(listing);
+        assert!(steps > 5, "{steps} steps");
+        assert_eq!(text.lines().filter(|line| line.starts_with("\t/0")).count(), 50);
+    }
 
     #[test]
     fn formats_dates_including_leap_days() {

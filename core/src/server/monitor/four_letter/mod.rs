@@ -4,7 +4,7 @@
 //! because monitoring systems parse it.
 
 pub(crate) mod connections;
-mod dump;
+pub(crate) mod dump;
 pub(crate) mod environment;
 pub(crate) mod server;
 pub(crate) mod watches;
