@@ -451,12 +451,13 @@ async fn put_with_a_lost_reply_does_not_list_the_queue() -> TestResult {
     Ok(())
 }
 
-/// Runs `operation` on a busy wait queue, whose holder leaves after each of the operation's round trips. `marker` is
-/// the part of a contender's name that identifies the recipe.
+/// Runs `operation` on a wait queue with `length` contenders, whose holder leaves after each of the operation's round
+/// trips. `marker` is the part of a contender's name that identifies the recipe.
 async fn during_handovers<T>(
     client: &Client,
     path: &str,
     marker: &str,
+    length: usize,
     operation: impl Future<Output = Result<T, Error>>,
 ) -> TestResult<T> {
     let (mut operation, mut queue) = (pin!(operation), VecDeque::new());
@@ -464,7 +465,7 @@ async fn during_handovers<T>(
         // Requests are served in order, so the operation's replies have arrived once this one has.
         let name = format!("{path}/_c_00000000-0000-0000-0000-{number:012}-{marker}");
         queue.push_back(client.create(&name, "", CreateMode::EphemeralSequential).await?.path);
-        if let Some(holder) = (queue.len() > 8).then(|| queue.pop_front()).flatten() {
+        if let Some(holder) = (queue.len() > length).then(|| queue.pop_front()).flatten() {
             client.delete(&holder, -1).await?;
             if let Poll::Ready(result) = futures_util::poll!(&mut operation) {
                 return Ok(result?);
@@ -480,8 +481,8 @@ async fn revocation_request_returns_on_a_busy_lock() -> TestResult {
     let (service, client) = start_with_client().await?;
     let [lock_path, rw_path] = create_znodes(&service, ["lock", "rw"]).await?;
     let (lock, rw_lock) = (Lock::at(&lock_path).on(&client), RwLock::at(&rw_path).on(&client));
-    assert!(during_handovers(&client, &lock_path, "lock-", lock.request_revoke("")).await?.is_some());
-    assert_eq!(during_handovers(&client, &rw_path, "__WRIT__", rw_lock.request_revoke("")).await?.len(), 1);
+    assert!(during_handovers(&client, &lock_path, "lock-", 8, lock.request_revoke("")).await?.is_some());
+    assert_eq!(during_handovers(&client, &rw_path, "__WRIT__", 8, rw_lock.request_revoke("")).await?.len(), 1);
     Ok(())
 }
 
@@ -491,11 +492,21 @@ async fn observer_finds_a_leader_whose_term_is_short() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = create_znode(&service, "election").await?;
     let election = Election::at(&path).on(&client);
-    let mut leaders = during_handovers(&client, &path, "latch-", election.observe()).await?;
+    let mut leaders = during_handovers(&client, &path, "latch-", 8, election.observe()).await?;
     assert!(leaders.now().is_some());
     client.delete(&election.candidates().await?[0].path, -1).await?;
     let last = election.candidates().await?[0].token;
     while soon("the leader changes", leaders.next()).await?.flatten().ok_or("no leader")?.epoch != last {}
+    Ok(())
+}
+
+/// A listing starts over if all contenders have left, but must not do so forever.
+#[tokio::test]
+async fn contender_stream_yields_although_the_whole_queue_keeps_changing() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = create_znode(&service, "lock").await?;
+    let first_list = async { Lock::at(&path).on(&client).watch_contenders().await?.next().await.transpose() };
+    assert!(during_handovers(&client, &path, "lock-", 1, first_list).await?.is_some());
     Ok(())
 }
 

@@ -28,6 +28,9 @@ const MAX_TURNOVER_RETRIES: usize = 3;
 
 /// A holder or waiter in the queue of a lock, semaphore or election.
 ///
+/// Listing a queue takes two round trips, and omits the contenders that leave in between. If all of them have left,
+/// four times in a row, the queue is reported as empty and its lock as free.
+///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::Lock;
@@ -173,6 +176,7 @@ struct ContenderStreamState {
 impl ContenderStreamState {
     /// Waits until the contender list differs from the last one returned, and returns it.
     async fn step(&mut self) -> Result<Vec<ContenderInfo>, Error> {
+        let mut retries = 0;
         loop {
             if let Some(watch) = self.watch.take() {
                 watch.changed().await;
@@ -194,7 +198,8 @@ impl ContenderStreamState {
             };
             // `None` means that the children have changed since the listing. That change fires the child watch set
             // above, so the next iteration does not block.
-            let Some(queue) = self.read_changed(names).await? else { continue };
+            let Some(queue) = self.read_changed(names, &mut retries).await? else { continue };
+            retries = 0;
             if self.last.as_ref() != Some(&queue) {
                 self.last = Some(queue.clone());
                 return Ok(queue);
@@ -205,8 +210,12 @@ impl ContenderStreamState {
     /// Returns the contenders among `names`. Reads only the ones that are new or have been written.
     ///
     /// Returns `None` if a new listing is needed, because a contender has replaced its znode, as a downgrade does, or
-    /// because all listed contenders have left and others may have joined.
-    async fn read_changed(&mut self, names: Vec<String>) -> Result<Option<Vec<ContenderInfo>>, Error> {
+    /// because all listed contenders have left and others may have joined. `retries` counts the second case.
+    async fn read_changed(
+        &mut self,
+        names: Vec<String>,
+        retries: &mut usize,
+    ) -> Result<Option<Vec<ContenderInfo>>, Error> {
         let ContenderStreamState { client, directory, naming, known, .. } = self;
         let queue = sorted_contenders(client, naming.as_ref(), directory, names).await?;
         let paths: Vec<_> = queue.iter().map(|name| path::join(directory, name)).collect();
@@ -221,7 +230,8 @@ impl ContenderStreamState {
             }
         }
         if !missing.is_empty() {
-            if missing.len() == paths.len() {
+            if missing.len() == paths.len() && *retries < MAX_TURNOVER_RETRIES {
+                *retries += 1;
                 return Ok(None);
             }
             let current = children_or_empty(client, directory).await?;

@@ -43,7 +43,8 @@ enum ChildChangeWatchState {
 
 /// Whether a server has refused this session's `addWatch` as unimplemented. Stored with [`Client::extension`].
 ///
-/// ZooKeeper 3.5 also closes the connection, which interrupts all recipes of the session. So the request is not repeated.
+/// ZooKeeper 3.5 also closes the connection, which interrupts all recipes of the session. So the request is not
+/// repeated.
 #[derive(Default)]
 struct AddWatchUnsupportedFlag(AtomicBool);
 

@@ -357,9 +357,10 @@ fn quota_recount_in_a_session_close_counts_as_work() {
     const STATS: &str = "/zookeeper/quota/a/zookeeper_stats";
     for ephemerals in [1, BUDGET + 1] {
         let (mut member, session) = TestReplica::connected();
-        member.create_all(session, ["/a", "/zookeeper/quota/a", "/zookeeper/quota/a/zookeeper_limits", STATS], 0);
+        member.create_all(session, ["/a"], 0);
         member.create_all(session, (0..200).map(|number| format!("/a/{number}")), 0);
         member.create_all(session, (0..ephemerals).map(|number| format!("/a/e{number}")), 1);
+        member.create_all(session, ["/zookeeper/quota/a", "/zookeeper/quota/a/zookeeper_limits", STATS], 0);
         member.call(session, OpCode::SetData, &SetDataRequest { path: STATS.into(), data: None, version: -1 });
         member.replica.config.work_per_iteration = BUDGET;
         let before = member.replica.work_done();

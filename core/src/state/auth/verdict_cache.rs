@@ -30,7 +30,8 @@ pub struct AclVerdictCache {
     cost: usize,
 }
 
-/// The memory address of an ACL, the client and the permission bits. The tree interns ACLs, so equal ones share an address.
+/// The memory address of an ACL, the client and the permission bits. Equal ACLs share an address, because the tree
+/// interns them.
 type AclVerdictCacheKey = (usize, Option<u64>, i32);
 
 impl AclVerdictCache {
@@ -50,6 +51,7 @@ impl AclVerdictCache {
         }
         if self.verdicts.len() >= MAX_VERDICTS {
             self.verdicts.clear();
+            self.checked_ids.retain(|key, _| self.indexes.contains_key(key));
             self.indexes.values_mut().for_each(AclGrantIndex::forget_addresses);
         }
         let (address, mut cost) = (Arc::as_ptr(acl).addr(), 0);

@@ -70,7 +70,7 @@ pub(super) fn dump(context: &ServerContext) -> AdminResult {
     let owners: Vec<i64> = context.shared.tree().sessions_with_ephemerals().collect();
     let with_paths = |session: i64| {
         let mut paths = Vec::new();
-        block_on(dump::for_each_ephemeral(context, session, |path| paths.push(Value::from(path))));
+        block_on(dump::for_each_ephemeral(|| context.shared.tree(), session, |path| paths.push(Value::from(path))));
         (session.to_string(), paths)
     };
     Ok(Value::from_iter([

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::ops::Deref;
 use std::sync::atomic::Ordering;
 
 use jiff::Timestamp;
@@ -10,6 +11,7 @@ use jiff::Timestamp;
 use super::connections::address;
 use crate::server::ServerContext;
 use crate::server::mailbox::EventLoopInput;
+use crate::state::tree::DataTree;
 
 /// The output size in bytes after which the listing of ephemeral znodes yields to other tasks.
 const BYTES_PER_STEP: usize = 64 << 10;
@@ -70,7 +72,7 @@ async fn ephemerals(text: &mut String, context: &ServerContext) {
     let mut step_start = text.len();
     for session in sessions {
         let _ = writeln!(text, "0x{session:x}:");
-        for_each_ephemeral(context, session, |path| text.extend(["\t", &path, "\n"])).await;
+        for_each_ephemeral(|| context.shared.tree(), session, |path| text.extend(["\t", &path, "\n"])).await;
         if text.len() - step_start >= BYTES_PER_STEP {
             step_start = text.len();
             tokio::task::yield_now().await;
@@ -79,11 +81,15 @@ async fn ephemerals(text: &mut String, context: &ServerContext) {
 }
 
 /// Calls `visit` with the path of each ephemeral znode of `session`. Unlocks the tree and yields after every
-/// `BYTES_PER_STEP`. A znode that is created or deleted meanwhile may or may not be visited.
-pub(crate) async fn for_each_ephemeral(context: &ServerContext, session: i64, mut visit: impl FnMut(String)) {
+/// `BYTES_PER_STEP`. A znode that is created or deleted meanwhile may be missed or visited twice.
+pub(crate) async fn for_each_ephemeral<T: Deref<Target = DataTree>>(
+    mut lock_tree: impl FnMut() -> T,
+    session: i64,
+    mut visit: impl FnMut(String),
+) {
     let mut step = |after: Option<u32>| {
         let mut bytes = 0;
-        context.shared.tree().ephemerals_after(session, after).find_map(|(cursor, path)| {
+        lock_tree().ephemerals_after(session, after).find_map(|(cursor, path)| {
             bytes += path.len();
             visit(path);
             (bytes >= BYTES_PER_STEP).then_some(cursor)
@@ -121,31 +127,26 @@ pub(crate) fn format_date(unix_ms: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::tree::TreeLoader;
+    use crate::wire::{StatPersisted, Zxid};
 
     /// Regression test: the tree stayed locked while all ephemeral znodes of one session were listed.
-    #[cfg(feature = "client")]
     #[tokio::test]
     async fn ephemerals_of_one_session_are_listed_in_steps() {
-        use std::task::{Context, Waker};
-
-        use crate::client::Client;
-        use crate::server::{Server, ServerConfig};
-        use crate::wire::CreateMode;
-
-        let directory = tempfile::tempdir().unwrap();
-        let server = Server::start(ServerConfig::for_tests(directory.path())).await.unwrap();
-        let client = Client::connect(format!("127.0.0.1:{}", server.address().port())).await.unwrap();
-        for number in 0..50 {
-            client.create(&format!("/{number:0>10000}"), "", CreateMode::Ephemeral).await.unwrap();
+        let paths: Vec<_> = (0..50).map(|number| format!("/{number:0>10000}")).collect();
+        let mut loader = TreeLoader::new(0);
+        loader.node("", None, -1, StatPersisted::default()).unwrap();
+        for path in &paths {
+            loader.node(path, None, -1, StatPersisted { ephemeral_owner: 1, ..StatPersisted::default() }).unwrap();
         }
-        let (mut text, mut steps) = (String::new(), 1);
-        let mut listing = Box::pin(ephemerals(&mut text, &server.context));
-        while listing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
-            steps += 1;
-        }
-        drop(listing);
-        assert!(steps > 5, "{steps} steps");
-        assert_eq!(text.lines().filter(|line| line.starts_with("\t/0")).count(), 50);
+        let (tree, mut locks, mut listed) = (loader.finish(Zxid(1)).unwrap(), 0, Vec::new());
+        let lock_tree = || {
+            locks += 1;
+            &tree
+        };
+        for_each_ephemeral(lock_tree, 1, |path| listed.push(path)).await;
+        listed.sort();
+        assert!(listed == paths && locks > 5, "{} paths in {locks} steps", listed.len());
     }
 
     #[test]
