@@ -11,9 +11,9 @@ use crate::wire::{Acl, Id, Perms};
 const MAX_CHEAP_COST: usize = 1024;
 /// The number of entries above which an ACL exceeds `MAX_CHEAP_COST`. Each entry encodes to at least 12 bytes.
 const MAX_CHEAP_ENTRIES: usize = MAX_CHEAP_COST / 12;
-/// The number of entries from which a binary search is faster than a scan.
+/// The minimum length of an ACL that is indexed. A binary search saves few comparisons in a shorter one.
 const MIN_INDEXED_ENTRIES: usize = 8;
-/// The number of identities for which an ACL is scanned before it is indexed. Sorting costs about that many scans.
+/// The number of identities for which an ACL is scanned before it is indexed. This saves the sort if few are checked.
 const MAX_SCANNED_IDS: usize = 32;
 /// The number of verdicts at which the cache is cleared. One transaction can notify many clients about many znodes.
 const MAX_VERDICTS: usize = 1 << 16;
