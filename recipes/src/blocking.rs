@@ -15,10 +15,13 @@
 //! # }
 //! ```
 
+use std::sync::{Mutex, mpsc};
+use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use menagerie_core::client::{Client, ClientBuilder, SessionStateWatch};
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::oneshot;
 
 use crate::common::error::Error;
 use crate::session::ambient::with_client;
@@ -28,9 +31,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A session and a small runtime for calling recipes from synchronous code. It can be shared between threads.
 ///
-/// The session runs on a dedicated thread. Pings, loss notifications and the release of dropped guards therefore
-/// continue while the program's own threads block. If the session expires, its guards are lost, and the client
-/// starts a new session.
+/// The session and the runtime each have a thread. Pings, loss notifications, the release of dropped guards and spawned
+/// tasks therefore continue while the program's own threads block. If the session expires, its guards are lost, and the
+/// client starts a new session.
 ///
 /// It cannot be used inside `spawn_blocking`, because tokio gives no way to distinguish such a thread from an async
 /// task. There, call [`Handle::block_on`] on the current runtime with the recipe instead.
@@ -61,12 +64,18 @@ pub struct BlockingRuntime {
     background: BackgroundRuntime,
 }
 
-/// The tokio runtime that drives the futures. Dropping it closes the session, even if clones of the client remain.
+/// The thread that runs the tokio runtime's tasks and timers. Dropping it closes the session, even if clones of the
+/// client remain.
+///
+/// Tasks must also run between calls of `wait`: an aborted task releases its guards only when the runtime runs it.
 #[derive(Debug)]
 struct BackgroundRuntime {
-    /// The tokio runtime. It is `None` only during `drop`, which takes it to shut it down.
-    tokio: Option<tokio::runtime::Runtime>,
-    states: SessionStateWatch,
+    handle: Handle,
+    thread: ThreadId,
+    /// Stops the thread. The value is how long it waits for the session to end first.
+    stop: Option<oneshot::Sender<Duration>>,
+    /// Disconnects when the runtime has shut down. The mutex only makes the receiver `Sync`.
+    stopped: Mutex<mpsc::Receiver<()>>,
 }
 
 impl BlockingRuntime {
@@ -86,11 +95,11 @@ impl BlockingRuntime {
     /// - [`Error::Client`] if [`ClientBuilder::connect`] fails.
     pub fn connect_with(settings: ClientBuilder) -> Result<Self, Error> {
         ensure_not_in_runtime()?;
-        let tokio = Builder::new_current_thread().enable_all().build();
-        let tokio = tokio.map_err(|error| Error::Invalid(format!("cannot start the tokio runtime: {error}")))?;
-        // This runtime makes progress only inside `block_on`, so the session needs its own thread.
+        let failed = |error| Error::Invalid(format!("cannot start the tokio runtime: {error}"));
+        let tokio = Builder::new_current_thread().enable_all().build().map_err(failed)?;
+        // A handler can block this runtime, so the session needs its own thread.
         let client = tokio.block_on(settings.dedicated_thread(true).connect())?;
-        let background = BackgroundRuntime { tokio: Some(tokio), states: client.states() };
+        let background = BackgroundRuntime::start(tokio, client.states()).map_err(failed)?;
         Ok(BlockingRuntime { client, background })
     }
 
@@ -99,8 +108,8 @@ impl BlockingRuntime {
     /// `work` can be a recipe, a call on the [client](Self::client), or an `async` block. Recipes use this runtime's
     /// session unless they are given another client.
     ///
-    /// `work` itself must not block. While it does, the timeouts and retries of other threads that share this runtime
-    /// can stall. Do blocking work between two calls instead.
+    /// `work` runs on the calling thread. The tasks that it spawns, such as a queue's handlers, run on the runtime's
+    /// thread and must not block, because that stalls the timeouts and retries of all callers.
     ///
     /// ```
     /// # use menagerie_core::embedded::Server;
@@ -125,11 +134,10 @@ impl BlockingRuntime {
     ///   recipe there instead.
     pub fn wait<T, E: Into<Error>>(&self, work: impl IntoFuture<Output = Result<T, E>>) -> Result<T, Error> {
         ensure_not_in_runtime()?;
-        let Some(tokio) = &self.background.tokio else { return Err(Error::SessionExpired) };
         let client = self.client();
         // Call `into_future` inside the runtime and the client scope: it may look up the ambient client and start
         // timers.
-        tokio.block_on(with_client(client, async { work.into_future().await })).map_err(Into::into)
+        self.background.handle.block_on(with_client(client, async { work.into_future().await })).map_err(Into::into)
     }
 
     /// Returns the client, for direct requests or to pass to a recipe, as in `Lock::at(path).on(&client)`.
@@ -138,16 +146,33 @@ impl BlockingRuntime {
     }
 }
 
+impl BackgroundRuntime {
+    fn start(tokio: Runtime, mut states: SessionStateWatch) -> std::io::Result<Self> {
+        let (handle, (stop, stop_requested)) = (tokio.handle().clone(), oneshot::channel());
+        let (running, stopped) = mpsc::channel();
+        let thread = thread::Builder::new().name("menagerie-blocking".to_owned()).spawn(move || {
+            tokio.block_on(async {
+                // Pending cleanups keep the session open until they finish, so this waits for them too.
+                let _timed_out = tokio::time::timeout(stop_requested.await.unwrap_or_default(), states.ended()).await;
+            });
+            tokio.shutdown_background();
+            drop(running);
+        })?;
+        Ok(BackgroundRuntime { handle, thread: thread.thread().id(), stop: Some(stop), stopped: Mutex::new(stopped) })
+    }
+}
+
 impl Drop for BackgroundRuntime {
     fn drop(&mut self) {
-        let Some(tokio) = self.tokio.take() else { return };
-        // `block_on` panics in an async context, and on an exiting thread that has destroyed tokio's thread-locals.
-        if Handle::try_current().is_err_and(|error| error.is_missing_context()) {
-            // Pending cleanups keep the session open until they finish, so this waits for them too.
-            drop(tokio.block_on(async { tokio::time::timeout(CLOSE_TIMEOUT, self.states.ended()).await }));
+        // In an async context, a long wait would stall other tasks.
+        let timeout = if Handle::try_current().is_ok() { Duration::ZERO } else { CLOSE_TIMEOUT };
+        let _is_sent = self.stop.take().map(|stop| stop.send(timeout));
+        // Use a channel instead of a join, which has no time limit and can deadlock in a thread-local's destructor.
+        if let Ok(stopped) = self.stopped.get_mut()
+            && thread::current().id() != self.thread
+        {
+            let _disconnected = stopped.recv_timeout(timeout + CLOSE_TIMEOUT);
         }
-        // A plain drop of the runtime would panic in an async context.
-        tokio.shutdown_background();
     }
 }
 

@@ -51,6 +51,29 @@ fn heartbeats_and_lease_timers_run_while_the_thread_blocks() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the tasks of a cancelled consumer were dropped only during the next `wait`, so their items stayed
+/// locked while the program blocked.
+#[test]
+fn cancelled_consumer_releases_its_items_while_the_thread_blocks() -> TestResult {
+    let (server_runtime, service) = start_with_runtime()?;
+    let (first, second) = (connect(&service)?, connect(&service)?);
+    let [queue, other] = [&first, &second].map(|runtime| Queue::<u32>::at(service.path("queue")).on(&runtime.client()));
+    first.wait(queue.put(&7))?;
+    let (started, mut has_started) = tokio::sync::mpsc::unbounded_channel();
+    let consumer = queue.consume(1, move |_, _| {
+        let _ = started.send(());
+        std::future::pending()
+    });
+    first.wait(async {
+        tokio::select! {
+            result = consumer.run() => result.map(|never| never),
+            _ = has_started.recv() => Ok(()),
+        }
+    })?;
+    assert_eq!(*server_runtime.block_on(soon("the item is delivered again", other.take()))??.payload(), 7);
+    Ok(())
+}
+
 #[test]
 fn threads_share_a_runtime() -> TestResult {
     let (_server_runtime, service) = start_with_runtime()?;

@@ -111,6 +111,22 @@ async fn semaphore_holder_can_be_revoked_through_any_of_its_permits() -> TestRes
     Ok(())
 }
 
+/// Regression test: after one permit's znode was deleted, `revoke_after` ignored requests for the other permits.
+#[tokio::test]
+async fn remaining_permits_can_be_revoked_after_one_is_deleted() -> TestResult {
+    let (service, client, other) = start_with_two_clients().await?;
+    let path = service.path("pool");
+    let [pool, revoker] = [&client, &other].map(|client| Semaphore::at(&path, SemaphoreLimit::Fixed(3)).on(client));
+    let three = pool.acquire_many(3).revoke_after(SHORT_GRACE).await?;
+    other.sync("/").await?;
+    let holders = revoker.holders().await?;
+    other.delete(&holders[0].path, Version::Any).await?;
+    assert_eq!(soon("the holder sees the loss", three.lost()).await?, GuardLossReason::NodeDeleted);
+    assert!(revoker.request_revoke(&holders[2], "maintenance").await?);
+    soon("all permits are free", revoker.acquire_many(3).into_future()).await??.release().await?;
+    Ok(())
+}
+
 #[tokio::test]
 async fn revocation_request_preserves_the_leader_id() -> TestResult {
     let (service, client, path, election) = start_with_election().await?;

@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::assert_matches;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -159,6 +160,38 @@ fn a_guard_outlives_the_runtime_it_was_acquired_in() -> TestResult {
         assert_eq!(soon("the holder sees the loss", taken.lost()).await?, GuardLossReason::NodeDeleted);
         drop(given_guard);
         eventually("the guard's znode is gone", || service.children(&given), Vec::is_empty).await?;
+        Ok(())
+    })
+}
+
+/// Regression test: a waiter that had to retry the watch on its own znode paused on a timer of the caller's runtime. If
+/// that runtime was idle after the acquisition, the guard missed the deletion of its znode.
+#[test]
+fn guard_reports_its_loss_while_the_acquiring_runtime_is_idle() -> TestResult {
+    let (runtime, service) = start_with_runtime()?;
+    let idle = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    runtime.block_on(async {
+        let (other, (client, proxy)) = (service.client().await?, service.client_with_proxy().await?);
+        let holder = Lock::acquire(service.path("lock")).on(&other).await?;
+        let mut wait = pin!(Lock::acquire(service.path("lock")).on(&client).enqueue().await?.wait());
+        let mut waiting = std::future::poll_fn(|context| {
+            let _entered = idle.enter();
+            wait.as_mut().poll(context)
+        });
+        // The first `getData` watches the predecessor, and the second one the waiter's own znode.
+        let reads = proxy.request_count(OpCode::GetData);
+        while proxy.request_count(OpCode::GetData) == reads {
+            assert!(futures_util::poll!(&mut waiting).is_pending());
+            client.exists("/").await?;
+        }
+        proxy.inject(ProxyFault::BeforeRequest(OpCode::GetData));
+        assert!(futures_util::poll!(&mut waiting).is_pending());
+        wait_for_fault(&proxy).await?;
+        eventually("the client reconnects", async || Ok(client.exists("/").await.is_ok()), |is_ok| *is_ok).await?;
+        holder.release().await?;
+        let guard = soon("the waiter acquires the lock", waiting).await??;
+        other.delete(guard.path(), Version::Any).await?;
+        assert_eq!(soon("the holder sees the loss", guard.lost()).await?, GuardLossReason::NodeDeleted);
         Ok(())
     })
 }

@@ -9,7 +9,7 @@ use menagerie_core::client::{
     self, Client, OneshotWatch, SessionState, SessionStateWatch, WatchedEventKind, WeakClient,
 };
 use menagerie_core::wire::{Stat, Zxid};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tracing::{Instrument, Span, warn};
 
@@ -137,7 +137,7 @@ async fn node_loss(
             },
             Err(error) if error.is_no_node() => return GuardLossReason::NodeDeleted,
             Err(error) if error.is_session_expired() => return GuardLossReason::SessionExpired,
-            Err(error) if error.is_retryable() => retry::pause_after(&error).await,
+            Err(error) if error.is_retryable() => pause_on_session_thread(&client, error).await,
             Err(error) if is_session_over(&error) => return GuardLossReason::SessionClosed,
             Err(error) => {
                 warn!(path = node.path, %error, "server refused the watch on a held znode; treating the znode as lost");
@@ -148,6 +148,19 @@ async fn node_loss(
             return GuardLossReason::SessionClosed;
         };
         read = read_call.await;
+    }
+}
+
+/// Like [`retry::pause_after`], but with a timer of the session's runtime. A waiting contender polls [`node_loss`] on
+/// the caller's runtime, which may be idle or gone once the future has moved to the guard's monitor.
+async fn pause_on_session_thread(client: &WeakClient, error: client::Error) {
+    let (done, paused) = oneshot::channel::<()>();
+    let pause = async move {
+        retry::pause_after(&error).await;
+        drop(done);
+    };
+    if client.upgrade().map(|client| client.spawn_on_session_thread(pause)).is_some() {
+        let _closed = paused.await;
     }
 }
 

@@ -4,7 +4,8 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::{join_all, select_all};
+use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use menagerie_core::client::{Client, WatchedEventKind, WeakClient};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -32,18 +33,18 @@ pub(crate) async fn wait_for_request(
         loss = lost.clone() => loss,
         request = next_request(client, paths) => match request? {
             Some(request) => return Ok(request),
-            // The znode or the session is gone, so the loss monitor is about to report the reason.
+            // The znodes or the session are gone, so the loss monitor is about to report the reason.
             None => lost.await,
         },
     };
     Err(Error::lost(paths.first().copied().unwrap_or_default(), loss))
 }
 
-/// Waits for a revocation request on any of `paths`. Returns `None` if one of the znodes is deleted or the session
+/// Waits for a revocation request on any of `paths`. Returns `None` if all of the znodes are deleted or the session
 /// ends first. Fails if the server refuses a read.
 async fn next_request(client: WeakClient, paths: &[&str]) -> Result<Option<RevocationRequest>, Error> {
-    let each = paths.iter().map(|path| Box::pin(next_request_at(client.clone(), path)));
-    select_all(each).await.0
+    let each: FuturesUnordered<_> = paths.iter().map(|path| next_request_at(client.clone(), path)).collect();
+    each.filter_map(|found| std::future::ready(found.transpose())).next().await.transpose()
 }
 
 async fn next_request_at(client: WeakClient, path: &str) -> Result<Option<RevocationRequest>, Error> {
