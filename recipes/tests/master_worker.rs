@@ -113,6 +113,21 @@ async fn earlier_attempt_is_fenced_when_the_task_returns_to_the_same_worker() ->
     assert_fenced_off(&cluster, &first, &second).await
 }
 
+/// Regression test: after an operator had edited a running task, its worker started it again with the same token.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edited_task_restarts_with_a_higher_token() -> TestResult {
+    let (cluster, tasks, _master, mut worker) = start_cluster().await?;
+    let handle = tasks.submit_raw("hang", "").await?;
+    let first = worker.started().await?;
+    let operator = cluster.service.client().await?;
+    operator.set_data(&cluster.task_path(&handle), "max_attempts=5 hang", Version::Any).await?;
+    first.progress(0.5);
+    let second = worker.started().await?;
+    assert!(first.is_cancelled() && second.token() > first.token());
+    assert_eq!(second.attempt(), 1);
+    assert_fenced_off(&cluster, &first, &second).await
+}
+
 /// Regression test: if an operator deleted an assignment or an inbox, the task returned to the same worker with the
 /// same version, so the fenced writes of both attempts succeeded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

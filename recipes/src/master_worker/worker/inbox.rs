@@ -365,6 +365,20 @@ impl<'a> WorkerInboxLoop<'a> {
         }
     }
 
+    /// Drops the entry of a task that another client has changed, and schedules a read of its assignment.
+    ///
+    /// If the assignment still exists, for example after an operator has edited the task, it is then deleted. Starting
+    /// the task again under the same assignment would repeat its fencing token.
+    fn abandon_attempt(&mut self, task: String) {
+        let czxid = self.entries.get(&task).filter(|entry| entry.has_work()).map(|entry| entry.czxid);
+        self.drop_entry(&task);
+        if let Some(czxid) = czxid {
+            let transition = PreparedAssignmentEnd::unassign(&self.registration.paths, &self.worker.name, &task);
+            self.entries.insert(task.clone(), AssignmentInboxEntry::ending(czxid, transition));
+        }
+        self.stale.insert(task);
+    }
+
     fn start(&mut self, assignment: TaskAssignment, czxid: Zxid) {
         let task = assignment.task.clone();
         let handler = self.worker.handlers.get(&assignment.record.kind).cloned();
@@ -545,8 +559,7 @@ impl<'a> WorkerInboxLoop<'a> {
             MasterWorkerMultiOutcome::Rejected { item, error, .. } => {
                 let task = tasks.swap_remove(item);
                 if is_obsolete(paths, &error) {
-                    self.drop_entry(&task);
-                    self.stale.insert(task);
+                    self.abandon_attempt(task);
                 } else if !self.make_room_for_dead_letter(&task, &error).await {
                     // Keep the result and retry the write later. Giving the task up would make another worker repeat
                     // it.
