@@ -382,16 +382,19 @@ impl Replica {
 }
 
 const MINUTE_MS: u64 = 60_000;
-/// Maximum number of expired znodes collected per scan. Containers may fill only half of the batch, so that they cannot
-/// starve the TTL znodes. After a scan that hits either limit, the next one starts as soon as the batch is deleted.
-/// Unit tests use a small limit, so that they can exceed it quickly.
+/// Maximum number of expired znodes collected per scan. A long path counts once for each unit of work that it costs.
+/// Containers may fill only half of the batch, so that they cannot starve the TTL znodes. After a scan that hits either
+/// limit, the next one starts as soon as the batch is deleted. Unit tests use a small limit, so that they can exceed it
+/// quickly.
 pub(super) const MAX_REAP_BATCH: usize = if cfg!(test) { 100 } else { 10_000 };
 
 /// The state for deleting empty containers and expired TTL znodes, like ZooKeeper's `ContainerManager`. The leader
 /// scans for them periodically and deletes them at a limited rate.
 #[derive(Debug)]
 pub(super) struct ContainerAndTtlReaper {
-    found: VecDeque<String>,
+    pub(super) found: VecDeque<String>,
+    /// How much of `MAX_REAP_BATCH` the current scan has used.
+    batch_size: usize,
     /// Progress of the current scan, which can span several event-loop iterations.
     scan: ContainerAndTtlScanProgress,
     /// Whether the current scan has skipped candidates because of `MAX_REAP_BATCH`.
@@ -417,6 +420,7 @@ impl ContainerAndTtlReaper {
     pub(super) fn new(now: MonotonicAndWallTime, config: &ReplicaConfig) -> Self {
         ContainerAndTtlReaper {
             found: VecDeque::new(),
+            batch_size: 0,
             scan: ContainerAndTtlScanProgress::Idle,
             has_skipped: false,
             since_ms: 0,
@@ -454,6 +458,7 @@ impl Replica {
             && now.monotonic_ms >= self.leading.reaper.next_scan_ms
         {
             self.leading.reaper.scan = ContainerAndTtlScanProgress::After(None);
+            self.leading.reaper.batch_size = 0;
         }
         if let ContainerAndTtlScanProgress::After(cursor) = self.leading.reaper.scan {
             self.scan(now, cursor);
@@ -463,7 +468,7 @@ impl Replica {
             && self.work.total() < until
             && let Some(path) = self.leading.reaper.take_due(now)
         {
-            self.work.add(1);
+            self.work.add(work::of_bytes(path.len()));
             // Check again, because the znode may have been used since the scan found it.
             if !self.is_expired(&self.shared.tree(), &path, now) {
                 continue;
@@ -487,14 +492,14 @@ impl Replica {
     fn scan(&mut self, now: MonotonicAndWallTime, after: Option<ReaperCursor>) {
         let shared = std::sync::Arc::clone(&self.shared);
         let tree = shared.tree();
-        let (mut left, mut last, mut next) = (self.config.work_per_iteration, after, ContainerAndTtlScanProgress::Idle);
+        let (mut spent, mut last, mut next) = (0, after, ContainerAndTtlScanProgress::Idle);
         for (cursor, node) in tree.reap_candidates(after) {
-            if left == 0 {
+            if spent >= self.config.work_per_iteration {
                 next = ContainerAndTtlScanProgress::After(last);
                 break;
             }
             let is_container = matches!(cursor, ReaperCursor::Container(_));
-            if self.leading.reaper.found.len() >= if is_container { MAX_REAP_BATCH / 2 } else { MAX_REAP_BATCH } {
+            if self.leading.reaper.batch_size >= if is_container { MAX_REAP_BATCH / 2 } else { MAX_REAP_BATCH } {
                 self.leading.reaper.has_skipped = true;
                 if is_container {
                     // Continue with the first TTL znode.
@@ -502,15 +507,17 @@ impl Replica {
                 }
                 break;
             }
-            (left, last) = (left - 1, Some(cursor));
+            last = Some(cursor);
+            let path = is_expired(&self.config, &node.persisted(), node.child_count() as u32, now).then(|| node.path());
+            let cost = work::of_bytes(path.as_ref().map_or(0, String::len));
+            spent += cost;
             // Also check the pending tree, because a recent write or deletion may not be applied yet.
-            if is_expired(&self.config, &node.persisted(), node.child_count() as u32, now)
-                && self.is_expired(&tree, &node.path(), now)
-            {
-                self.leading.reaper.found.push_back(node.path());
+            if let Some(path) = path.filter(|path| self.is_expired(&tree, path, now)) {
+                self.leading.reaper.found.push_back(path);
+                self.leading.reaper.batch_size += cost as usize;
             }
         }
-        self.work.add(self.config.work_per_iteration - left);
+        self.work.add(spent);
         self.leading.reaper.scan = next;
         if next != ContainerAndTtlScanProgress::Idle {
             return;

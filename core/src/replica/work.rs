@@ -50,7 +50,7 @@ pub(super) fn of_txn(txn: &Txn) -> u64 {
     match txn {
         Txn::Multi(txns) => 1 + txns.iter().map(of_txn).sum::<u64>(),
         Txn::CloseSession { paths } => 1 + paths.as_deref().map_or(0, of_paths),
-        Txn::Delete { path } => of_bytes(path.len()),
+        Txn::Delete { path } | Txn::DeleteContainer { path } => of_bytes(path.len()),
         Txn::Create(_, create) | Txn::CreateContainer(create) | Txn::CreateTtl(create, _) => data(create.data.as_ref()),
         Txn::SetData { data: bytes, .. } | Txn::Reconfig { data: bytes, .. } => data(bytes.as_ref()),
         _ => 1,

@@ -225,6 +225,31 @@ fn container_scan_is_spread_over_iterations() {
     assert!(!member.has_znode("/c3") && member.has_znode("/c4"));
 }
 
+/// Regression test: the reaper collected the paths of a whole batch in one iteration, however long they were.
+#[test]
+fn long_paths_of_expired_containers_count_towards_the_scan_and_the_batch() {
+    let (mut member, session) = TestReplica::connected();
+    let parent = format!("/{}", "p".repeat(20_000));
+    member.create_all(session, [parent.clone()], 0);
+    for path in (0..30).map(|number| format!("{parent}/{number}")) {
+        member.call(session, OpCode::CreateContainer, &create(&path, 4));
+        member.call(session, OpCode::Create, &create(&format!("{path}/child"), 0));
+        member.call(session, OpCode::Delete, &any_version(&format!("{path}/child")));
+    }
+    member.replica.config.work_per_iteration = BUDGET;
+    member.now = MonotonicAndWallTime { monotonic_ms: 60_000, wall_ms: 61_000 };
+    let collected = |member: &TestReplica| -> u64 {
+        member.replica.leading.reaper.found.iter().map(|path| work::of_bytes(path.len())).sum()
+    };
+    for _ in 0..100 {
+        let before = collected(&member);
+        run_iteration(&mut member);
+        assert!(collected(&member) <= (before + BUDGET + 5).min(MAX_REAP_BATCH as u64), "{}", collected(&member));
+        member.now.monotonic_ms += 10;
+    }
+    assert_eq!(member.shared.tree().node(&parent).unwrap().child_count(), 0);
+}
+
 /// Regression test: after a 6.5 s pause, a member expired the sessions of clients that had kept pinging it.
 #[test]
 fn stall_does_not_expire_active_sessions() {

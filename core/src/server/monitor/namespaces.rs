@@ -7,7 +7,7 @@ use crate::server::config::exposure;
 use crate::server::telemetry::metrics::{
     MAX_NAMESPACES, OTHER_NAMESPACES, SampledRequestOrWatchEvent, is_plain_namespace, namespace_of,
 };
-use crate::state::auth;
+use crate::state::auth::{self, AclVerdictCache};
 use crate::state::tree::DataTree;
 use crate::wire::Perms;
 use crate::wire::quota::{Quota, QuotaNodeKind};
@@ -21,6 +21,8 @@ pub(crate) const QUOTA_GAUGES: [&str; 4] = [
 ];
 /// Limit on the quotas that one scrape reads, because it holds the tree lock.
 const MAX_QUOTAS: usize = 1_000;
+/// The most bytes that one scrape or member report compares in checks of long ACLs. It omits the paths that need more.
+pub(super) const MAX_ACL_CHECK_COST: usize = 64 << 20;
 
 /// Adds one second's samples to the namespace metrics.
 pub(super) fn record(context: &ServerContext, samples: &[SampledRequestOrWatchEvent], now_ms: u64) {
@@ -47,9 +49,14 @@ pub(crate) fn quotas(context: &ServerContext) -> BTreeMap<String, [i64; 4]> {
     if !are_names_public(context, &tree) {
         return sums;
     }
+    let mut verdicts = AclVerdictCache::default();
     for path in tree.quota_paths().take(MAX_QUOTAS) {
         let (Some(name), Ok(Some(quota))) = (namespace_of(path), tree.quota(path)) else { continue };
-        let is_readable = |node: QuotaNodeKind| is_world_readable(context, &tree, &node.path(path));
+        let mut is_readable = |kind: QuotaNodeKind| {
+            tree.node(&kind.path(path)).is_some_and(|node| {
+                verdicts.permits_within(MAX_ACL_CHECK_COST, &context.auth, node.acl(), &[], Perms::READ)
+            })
+        };
         if !(context.config.tracking.name_all_namespaces
             || (is_readable(QuotaNodeKind::Limits) && is_readable(QuotaNodeKind::Stats)))
         {
@@ -76,9 +83,6 @@ pub(crate) fn quotas(context: &ServerContext) -> BTreeMap<String, [i64; 4]> {
 fn are_names_public(context: &ServerContext, tree: &DataTree) -> bool {
     let plain = context.address.as_ref().map(|address| *address.borrow());
     context.config.tracking.name_all_namespaces
-        || (exposure::admits_anonymous_clients(&context.config, plain) && is_world_readable(context, tree, "/"))
-}
-
-fn is_world_readable(context: &ServerContext, tree: &DataTree, path: &str) -> bool {
-    tree.node(path).is_some_and(|node| auth::permits(&context.auth, node.acl(), &[], Perms::READ))
+        || (exposure::admits_anonymous_clients(&context.config, plain)
+            && tree.node("/").is_some_and(|root| auth::permits(&context.auth, root.acl(), &[], Perms::READ)))
 }

@@ -1,10 +1,12 @@
 //! An index of a long ACL, for checking one permission for many clients without scanning the ACL for each.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::slice;
 use std::sync::Arc;
 
-use super::{AuthConfig, encoded_len, permits};
+use super::{AuthConfig, encoded_len, ip, permits};
 use crate::wire::{Acl, Id, Perms};
 
 /// The entries of one ACL that grant a permission, sorted by id for binary search.
@@ -14,8 +16,8 @@ pub(super) struct AclGrantIndex {
     needed: Perms,
     /// The positions in `acl` of the entries that grant `needed`, sorted by scheme and id.
     positions: Vec<usize>,
-    /// The verdict for each IP address checked so far. An `ip` entry can match a whole network, so these need a scan.
-    by_address: BTreeMap<String, bool>,
+    /// The networks of the `ip` entries that grant `needed`, in ascending order and without overlaps.
+    networks: Vec<RangeInclusive<IpAddr>>,
 }
 
 impl AclGrantIndex {
@@ -24,11 +26,16 @@ impl AclGrantIndex {
         let mut positions: Vec<usize> = (0..acl.len()).filter(|at| acl[*at].perms.intersects(needed)).collect();
         positions.sort_unstable_by_key(|at| sort_key(&acl[*at].id));
         *cost += acl.iter().map(encoded_len).sum::<usize>() * search_steps(&positions);
-        AclGrantIndex { acl: Arc::clone(acl), needed, positions, by_address: BTreeMap::new() }
+        let ip_ids = positions.iter().map(|at| &acl[*at].id).filter(|id| id.scheme == "ip");
+        let mut networks: Vec<_> = ip_ids.filter_map(|id| ip::addresses(&id.id)).collect();
+        // Two networks overlap only if one contains the other, so keep the outer one.
+        networks.sort_unstable_by_key(|network| (*network.start(), Reverse(*network.end())));
+        networks.dedup_by(|next, kept| kept.contains(next.start()));
+        AclGrantIndex { acl: Arc::clone(acl), needed, positions, networks }
     }
 
     /// Returns the result of [`permits`] for a client with `ids`, and adds the bytes compared to `cost`.
-    pub(super) fn permits(&mut self, config: &AuthConfig, ids: &[Id], cost: &mut usize) -> bool {
+    pub(super) fn permits(&self, config: &AuthConfig, ids: &[Id], cost: &mut usize) -> bool {
         *cost += ids.iter().map(|id| id.scheme.len() + id.id.len()).sum::<usize>() * search_steps(&self.positions);
         let wildcards = [("world", "anyone")].into_iter().chain(config.any_sasl_user.as_deref().map(|id| ("sasl", id)));
         // The first entry is always a candidate, because the superuser and `skipACL` need no matching entry.
@@ -39,12 +46,7 @@ impl AclGrantIndex {
             .into_iter()
             .chain(found)
             .any(|entry| permits(config, slice::from_ref(entry), ids, self.needed));
-        is_granted || ids.iter().filter(|id| id.scheme == "ip").any(|id| self.permits_address(config, id, cost))
-    }
-
-    /// Discards the cached verdicts for IP addresses.
-    pub(super) fn forget_addresses(&mut self) {
-        self.by_address.clear();
+        is_granted || ids.iter().filter(|id| id.scheme == "ip").any(|id| self.permits_address(&id.id))
     }
 
     fn find(&self, key: (&str, &str)) -> Option<&Acl> {
@@ -52,15 +54,10 @@ impl AclGrantIndex {
         Some(&self.acl[self.positions[found.ok()?]])
     }
 
-    fn permits_address(&mut self, config: &AuthConfig, address: &Id, cost: &mut usize) -> bool {
-        let start = self.positions.partition_point(|at| self.acl[*at].id.scheme.as_str() < "ip");
-        let entries = self.positions[start..].iter().map(|at| &self.acl[*at]);
-        *self.by_address.entry(address.id.clone()).or_insert_with(|| {
-            entries.take_while(|entry| entry.id.scheme == "ip").any(|entry| {
-                *cost += encoded_len(entry);
-                config.matches(&entry.id, &address.id)
-            })
-        })
+    fn permits_address(&self, address: &str) -> bool {
+        let Ok(address) = address.parse::<IpAddr>() else { return false };
+        let at = self.networks.partition_point(|network| *network.end() < address);
+        self.networks.get(at).is_some_and(|network| network.contains(&address))
     }
 }
 
@@ -86,12 +83,13 @@ mod tests {
     }
 
     fn entry() -> impl Strategy<Value = Acl> {
-        let ids = ids(&[("world", "anyone"), ("sasl", "any"), ("ip", "10.0.0.0/24"), ("ip", "10.0.1.1")]);
+        let networks = ["10.0.0.0/23", "10.0.0.0/24", "10.0.0.0", "10.0.1.1", "10.0.2.9/24", "0.0.0.0/0", "::/1"];
+        let ids = ids(&[&[("world", "anyone"), ("sasl", "any")], &networks.map(|id| ("ip", id))[..]].concat());
         (select(ids), 0..4).prop_map(|(id, bits)| Acl { perms: Perms(bits), id })
     }
 
     fn client() -> impl Strategy<Value = Vec<Id>> {
-        let ids = ids(&[("super", ""), ("ip", "10.0.0.1"), ("ip", "10.0.1.1"), ("ip", "10.0.2.1")]);
+        let ids = ids(&[("super", ""), ("ip", "10.0.0.1"), ("ip", "10.0.1.1"), ("ip", "10.0.2.1"), ("ip", "::1")]);
         prop::collection::vec(select(ids), 0..3)
     }
 
@@ -104,7 +102,7 @@ mod tests {
         ) {
             let any_sasl_user = has_wildcard.then(|| "any".to_owned());
             let config = AuthConfig { sasl, any_sasl_user, x509, ..AuthConfig::default() };
-            let mut index = AclGrantIndex::new(&acl.clone().into(), Perms::READ, &mut 0);
+            let index = AclGrantIndex::new(&acl.clone().into(), Perms::READ, &mut 0);
             for ids in &clients {
                 prop_assert_eq!(index.permits(&config, ids, &mut 0), permits(&config, &acl, ids, Perms::READ));
             }

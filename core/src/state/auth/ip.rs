@@ -1,6 +1,7 @@
 //! The `ip` ACL scheme. An id is an IP address with an optional prefix length.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::RangeInclusive;
 
 /// Returns whether `id` has the form `address` or `address/bits`.
 pub(super) fn is_valid(id: &str) -> bool {
@@ -9,18 +10,21 @@ pub(super) fn is_valid(id: &str) -> bool {
 
 /// Returns whether the address `caller` is inside the network `entry`.
 pub(super) fn matches(entry: &str, caller: &str) -> bool {
-    let (Some((network, bits)), Ok(address)) = (parse(entry), caller.parse::<IpAddr>()) else { return false };
-    match (network, address) {
-        (IpAddr::V4(network), IpAddr::V4(address)) => {
-            let differ = u32::from(network) ^ u32::from(address);
-            differ.checked_shr(32 - bits).unwrap_or(0) == 0
+    addresses(entry).zip(caller.parse().ok()).is_some_and(|(network, address)| network.contains::<IpAddr>(&address))
+}
+
+/// Returns the addresses in the network `entry`. All IPv4 addresses sort before all IPv6 addresses.
+pub(super) fn addresses(entry: &str) -> Option<RangeInclusive<IpAddr>> {
+    Some(match parse(entry)? {
+        (IpAddr::V4(network), bits) => {
+            let host = Ipv4Addr::from_bits(u32::MAX.unbounded_shr(bits));
+            IpAddr::V4(network & !host)..=IpAddr::V4(network | host)
         }
-        (IpAddr::V6(network), IpAddr::V6(address)) => {
-            let differ = u128::from(network) ^ u128::from(address);
-            differ.checked_shr(128 - bits).unwrap_or(0) == 0
+        (IpAddr::V6(network), bits) => {
+            let host = Ipv6Addr::from_bits(u128::MAX.unbounded_shr(bits));
+            IpAddr::V6(network & !host)..=IpAddr::V6(network | host)
         }
-        _ => false,
-    }
+    })
 }
 
 fn parse(id: &str) -> Option<(IpAddr, u32)> {

@@ -7,7 +7,7 @@ mod verdict_cache;
 mod x509;
 
 pub use digest::{DigestAlgorithm, UnknownDigestAlgorithm};
-pub use verdict_cache::AclVerdictCache;
+pub use verdict_cache::{AclVerdictCache, is_cheap};
 
 use std::collections::{BTreeSet, HashSet};
 

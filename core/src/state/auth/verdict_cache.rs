@@ -52,7 +52,6 @@ impl AclVerdictCache {
         if self.verdicts.len() >= MAX_VERDICTS {
             self.verdicts.clear();
             self.checked_ids.retain(|key, _| self.indexes.contains_key(key));
-            self.indexes.values_mut().for_each(AclGrantIndex::forget_addresses);
         }
         let (address, mut cost) = (Arc::as_ptr(acl).addr(), 0);
         let (_, is_permitted) = self.verdicts.entry((address, client, needed.0)).or_insert_with(|| {
@@ -93,7 +92,8 @@ impl AclVerdictCache {
     }
 }
 
-fn is_cheap(config: &AuthConfig, acl: &[Acl], ids: &[Id]) -> bool {
+/// Returns whether checking `acl` for a client with `ids` takes so little time that no budget needs to count it.
+pub fn is_cheap(config: &AuthConfig, acl: &[Acl], ids: &[Id]) -> bool {
     config.skip_acl || (acl.len() <= MAX_CHEAP_ENTRIES && check_cost(acl, ids) <= MAX_CHEAP_COST)
 }
 
@@ -133,7 +133,8 @@ mod tests {
         assert_eq!((verdicts, cache.cost()), ([true, false, true, true], check_cost(&first, &[])));
     }
 
-    /// Regression test: a watch event scanned a long ACL for each identity of each watcher.
+    /// Regression test: a watch event scanned a long ACL for each identity of each watcher, and later still for each
+    /// client address.
     #[test]
     fn long_acl_is_not_scanned_for_each_client() {
         let (config, mut cache) = (AuthConfig::default(), AclVerdictCache::default());
@@ -142,7 +143,7 @@ mod tests {
         let entries = (0..200).flat_map(|number| [user(number), network(number)]);
         let acl: Arc<[Acl]> = entries.map(|id| Acl { perms: Perms::READ, id }).collect();
         for client in 0..400 {
-            let ids = [Id::new("ip", "127.0.0.1"), user(client)];
+            let ids = [Id::new("ip", format!("127.0.{}.{}", client / 256, client % 256)), user(client)];
             assert_eq!(cache.permits(&config, &acl, Some(client), &ids, Perms::READ), client < 200);
             assert_eq!(cache.indexes.is_empty(), client < 16, "sorting must not slow down an event with few watchers");
         }
