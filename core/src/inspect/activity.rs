@@ -353,6 +353,8 @@ pub struct PathTrafficEntry {
     pub is_subtree: bool,
     /// The requests for the path, and the watch events about it.
     pub rates: TrafficRates,
+    /// The part of `rates` that is for the znode itself, and not for its descendants.
+    pub own_rates: TrafficRates,
     /// The most frequent operation.
     pub op: String,
     /// The path's main writer, ranked by its writes plus the watch events that they cause. `None` if no write was

@@ -175,11 +175,12 @@ pub fn diagnose(members: &[MemberDiagnosisInput<'_>], has_all_members: bool) -> 
     let reports: Vec<&MemberReport> = reports.collect();
     let mut findings = availability(members, &reports, has_all_members);
     findings.extend(reports.iter().filter_map(|report| slow_disk(report, &reports)));
-    // Skip the lag of a member that is already reported as down or as having a slow disk, which explains the lag.
-    let lagging = lagging_members(&reports).filter(|lag| findings.iter().all(|found| found.member != lag.member));
+    findings.extend(reports.iter().filter_map(|report| disk_space(report)));
+    // Skip the lag of a member that is already reported as down or as having a slow or full disk, which explains it.
+    let causes = findings.iter().filter(|found| found.kind != DiagnosticFindingKind::LowDiskSpace);
+    let lagging = lagging_members(&reports).filter(|lag| causes.clone().all(|found| found.member != lag.member));
     let lagging: Vec<DiagnosticFinding> = lagging.collect();
     findings.extend(lagging);
-    findings.extend(reports.iter().filter_map(|report| disk_space(report)));
     findings.extend(disputed_trees(&reports));
     let paths = traffic_by_path(&reports);
     findings.extend(watch_storms(&reports, &paths));
@@ -373,8 +374,8 @@ fn disk_space(report: &MemberReport) -> Option<DiagnosticFinding> {
 #[derive(Default)]
 struct EnsemblePathTraffic<'a> {
     rates: TrafficRates,
-    /// The part of the request rate that is for the znode itself, and not for its subtree.
-    own_requests_per_s: f64,
+    /// The part of `rates` that is for the znode itself, and not for its descendants.
+    own_rates: TrafficRates,
     writer: Option<&'a ActivityReportClientInfo>,
 }
 
@@ -388,7 +389,7 @@ fn traffic_by_path<'a>(reports: &[&'a MemberReport]) -> PathTrafficMap<'a> {
     for entry in entries {
         let traffic = paths.entry(entry.path.as_str()).or_default();
         traffic.rates += entry.rates;
-        traffic.own_requests_per_s += if entry.is_subtree { 0.0 } else { entry.rates.requests_per_s };
+        traffic.own_rates += entry.own_rates;
         traffic.writer = traffic.writer.or(entry.writer.as_ref());
     }
     paths
@@ -398,6 +399,12 @@ fn traffic_by_path<'a>(reports: &[&'a MemberReport]) -> PathTrafficMap<'a> {
 fn writes_near(paths: &PathTrafficMap<'_>, znode: &str) -> f64 {
     let near = paths.iter().filter(|(other, _)| **other == znode || path::parent(other) == znode);
     near.map(|(_, traffic)| traffic.rates.writes_per_s).sum()
+}
+
+/// Returns the writes per second to `top` and all its descendants.
+fn writes_below(paths: &PathTrafficMap<'_>, top: &str) -> f64 {
+    let below = paths.iter().filter(|(other, _)| top == "/" || path::ancestors(other).any(|it| it == top));
+    below.map(|(_, traffic)| traffic.rates.writes_per_s).sum()
 }
 
 /// Returns the multis per second that `writer` sends. If its session id is hidden, it cannot be identified, so the
@@ -412,7 +419,10 @@ fn watch_storms(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Di
     let mut busy: Vec<_> = paths.iter().filter(|(_, it)| it.rates.watch_events_per_s >= MIN_STORM_RATE).collect();
     busy.sort_by(|(_, a), (_, b)| b.rates.watch_events_per_s.total_cmp(&a.rates.watch_events_per_s));
     let storms = busy.into_iter().filter_map(|(&znode, traffic)| {
-        let (events, writes) = (traffic.rates.watch_events_per_s, writes_near(paths, znode));
+        let events = traffic.rates.watch_events_per_s;
+        // Each member merges paths separately, so the writes that cause a subtree's events can be listed at any depth.
+        let is_subtree = traffic.own_rates.watch_events_per_s < events / 2.0;
+        let writes = if is_subtree { writes_below(paths, znode) } else { writes_near(paths, znode) };
         // The writes are unknown if they arrive at a member that sent no report, or if they are part of a multi, which
         // counts only for the path of its first operation. The writer's rate of multis then serves as an estimate.
         let fan_out = (writes > 0.0).then(|| events / writes);
@@ -467,7 +477,7 @@ fn is_polling(activity: &SessionTrafficEntry, znode: &str, paths: &PathTrafficMa
     let reads = activity.rates.requests_per_s - activity.rates.writes_per_s;
     reads >= MIN_POLL_RATE.max(10.0 * writes_near(paths, znode))
         && activity.op != WATCH_EVENT_OP
-        && paths.get(znode).is_some_and(|traffic| traffic.own_requests_per_s >= reads / 2.0)
+        && paths.get(znode).is_some_and(|traffic| traffic.own_rates.requests_per_s >= reads / 2.0)
 }
 
 fn stuck_locks(reports: &[&MemberReport]) -> Vec<DiagnosticFinding> {
@@ -574,7 +584,8 @@ mod tests {
         let op = if writes > reads { "setData" } else { "getData" }.to_owned();
         report.short.total += rates;
         let path = path.to_owned();
-        report.short.paths.push(PathTrafficEntry { path: path.clone(), rates, ..PathTrafficEntry::default() });
+        let entry = PathTrafficEntry { path: path.clone(), rates, own_rates: rates, ..PathTrafficEntry::default() };
+        report.short.paths.push(entry);
         report.short.clients.push(SessionTrafficEntry {
             client: client(number),
             rates,
@@ -582,6 +593,10 @@ mod tests {
             op,
             path: Some(path),
         });
+    }
+
+    fn move_to_descendants(entry: &mut PathTrafficEntry) {
+        (entry.is_subtree, entry.own_rates) = (true, TrafficRates::default());
     }
 
     fn observation(id: Option<i64>, state: MemberQueryOutcome<'_>) -> MemberDiagnosisInput<'_> {
@@ -612,7 +627,7 @@ mod tests {
     fn polling_client_is_named_with_its_path_and_rate() {
         let mut reports = ensemble();
         add(&mut reports[0], 1, "/other", [100.0, 0.0, 0.0]);
-        reports[0].short.paths[0].is_subtree = true;
+        move_to_descendants(&mut reports[0].short.paths[0]);
         add(&mut reports[1], 7, "/config", [900.0, 0.0, 0.0]);
         let expected =
             "/config is polled by session 0x7 (10.0.0.7:4242, digest:app): 900 getData/s, 90% of all requests.";
@@ -631,7 +646,7 @@ mod tests {
         for (rate, expected) in [(900.0, vec![PollingClient]), (1500.0, vec![PollingClient, HeavyClient])] {
             let mut reports = ensemble();
             add(&mut reports[0], 1, "/app", [rate, 0.0, 0.0]);
-            reports[0].short.paths[0].is_subtree = true;
+            move_to_descendants(&mut reports[0].short.paths[0]);
             add(&mut reports[1], 2, "/config", [200.0, 0.0, 0.0]);
             assert_eq!(findings(&reports).iter().map(|finding| finding.kind).collect::<Vec<_>>(), expected);
         }
@@ -642,7 +657,7 @@ mod tests {
         for (rate, expected) in [(500.0, None), (5000.0, Some(DiagnosticFindingKind::HeavyClient))] {
             let mut reports = ensemble();
             add(&mut reports[0], 7, "/app", [rate, 0.0, 0.0]);
-            reports[0].short.paths[0].is_subtree = true;
+            move_to_descendants(&mut reports[0].short.paths[0]);
             assert_eq!(findings(&reports).first().map(|finding| finding.kind), expected);
         }
     }
@@ -699,6 +714,34 @@ mod tests {
         add(&mut reports[1], 1, "/routes", [0.0, 0.0, 1000.0]);
         reports[1].short.paths[0].writer = Some(session_only(9));
         assert_eq!(findings(&reports).first().map(|finding| finding.kind), Some(DiagnosticFindingKind::WatchStorm));
+    }
+
+    /// Regression test: one member merged the events of many znodes into their grandparent, and another listed the
+    /// writes separately. The grandparent then seemed to have events without writes.
+    #[test]
+    fn events_of_a_subtree_are_compared_with_all_writes_in_it() {
+        for (top, is_subtree) in [("/nodes", true), ("/", true), ("/nodes", false), ("/node", true)] {
+            let mut reports = ensemble();
+            add(&mut reports[0], 1, top, [0.0, 0.0, 800.0]);
+            if is_subtree {
+                move_to_descendants(&mut reports[0].short.paths[0]);
+            }
+            (2..42).for_each(|node| add(&mut reports[1], node, &format!("/nodes/{node}/status"), [0.0, 20.0, 0.0]));
+            assert_eq!(causes(&reports).is_empty(), is_subtree && top != "/node", "{top}, {is_subtree}");
+        }
+    }
+
+    /// Regression test: a follower with a full disk was also reported as lagging, with advice about CPU and network.
+    #[test]
+    fn full_disk_explains_the_lag_but_low_space_does_not() {
+        use DiagnosticFindingKind::{DiskFull, LaggingMember, LowDiskSpace};
+        for (is_full, expected) in [(true, vec![DiskFull]), (false, vec![LaggingMember, LowDiskSpace])] {
+            let mut reports = ensemble();
+            reports[2].learners = vec![LearnerLag { id: 2, lag_ms: 1500, lag_txns: 40, ..LearnerLag::default() }];
+            let disk = &mut reports[1].disk;
+            (disk.is_full, disk.free_bytes, disk.total_bytes) = (is_full, Some(1 << 30), Some(100 << 30));
+            assert_eq!(findings(&reports).iter().map(|finding| finding.kind).collect::<Vec<_>>(), expected);
+        }
     }
 
     #[test]

@@ -248,7 +248,12 @@ mod tests {
             };
             let mut report = MemberReport { id: Some(id), role: role.to_owned(), ..MemberReport::default() };
             let (op, path) = ("getData".to_owned(), path.to_owned());
-            report.short.paths.push(PathTrafficEntry { path: path.clone(), rates, ..PathTrafficEntry::default() });
+            report.short.paths.push(PathTrafficEntry {
+                path: path.clone(),
+                rates,
+                own_rates: rates,
+                ..PathTrafficEntry::default()
+            });
             report.short.clients.push(SessionTrafficEntry { client, rates, multis_per_s: 0.0, op, path: Some(path) });
             report.history.push(MemberLoadSample { reads_per_s: requests, ..MemberLoadSample::default() });
             PolledMemberStatus { address: Some(format!("zk{id}:2181")), ..PolledMemberStatus::from_report(report) }

@@ -97,6 +97,7 @@ fn merge_paths(mut entries: Vec<PathTrafficEntry>) -> Vec<PathTrafficEntry> {
     for entry in entries {
         if let Some(sum) = merged.iter_mut().find(|sum| sum.path == entry.path && sum.is_subtree == entry.is_subtree) {
             sum.rates += entry.rates;
+            sum.own_rates += entry.own_rates;
             // Only the member that the writer is connected to knows its address.
             sum.writer = [sum.writer.take(), entry.writer].into_iter().flatten().min_by_key(|it| it.address.is_none());
         } else {

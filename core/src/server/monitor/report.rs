@@ -4,9 +4,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use super::namespaces::MAX_ACL_CHECK_COST;
 use crate::inspect::activity::{
     ActivityReportClientInfo, DiskStatus, LearnerLag, MemberClientAddresses, MemberReport, PathTrafficEntry,
-    ReportRedactionPolicy, TrafficRankings,
+    ReportRedactionPolicy, TrafficRankings, TrafficRates,
 };
 use crate::replica::TreeIntegrityStatus;
 use crate::server::ServerContext;
@@ -15,9 +16,6 @@ use crate::state::auth::{self, AclVerdictCache};
 use crate::state::session::password;
 use crate::state::tree::{CONFIG_PATH, DataTree, NodeRef};
 use crate::wire::{Id, Perms, path};
-
-/// The most bytes that one report compares in checks of long ACLs. Beyond that, it hides the paths that need more.
-const MAX_ACL_CHECK_COST: usize = 64 << 20;
 
 /// Returns this member's report for a caller with the identities `ids`.
 ///
@@ -158,12 +156,15 @@ impl<'a> DiagnosticsViewerPermissions<'a> {
         // end up with the same path. They are sorted by load, so the merged entry keeps the operation of the heaviest.
         let mut paths: Vec<PathTrafficEntry> = Vec::new();
         for mut entry in std::mem::take(&mut hitters.paths) {
-            entry.is_subtree |= self.fold(&mut entry.path);
+            if self.fold(&mut entry.path) {
+                (entry.is_subtree, entry.own_rates) = (true, TrafficRates::default());
+            }
             if let Some(writer) = &mut entry.writer {
                 self.restrict_client(writer);
             }
             if let Some(same) = paths.iter_mut().find(|same| same.path == entry.path) {
                 same.rates += entry.rates;
+                same.own_rates += entry.own_rates;
                 same.is_subtree = true;
                 same.writer = same.writer.take().or(entry.writer);
             } else {

@@ -105,6 +105,8 @@ struct HeavyHitterEntry {
     client: Option<Arc<ActivityReportClientInfo>>,
     /// For a path, whether descendants were added to it.
     is_subtree: bool,
+    /// For a path, the part of `measures` that is not from its descendants.
+    own_measures: HeavyHitterTrafficCounts,
 }
 
 impl HeavyHitterSketch {
@@ -131,9 +133,12 @@ impl HeavyHitterSketch {
         let measures =
             [u64::from(!is_event), u64::from(is_write), bytes, u64::from(is_event)].map(|each| each * weight);
         add(&mut self.total, measures);
-        let path = path.as_ref().map(|path| {
-            let (path, entry) = self.path_entry(path);
+        let path = path.as_ref().map(|tracked| {
+            let (path, entry) = self.path_entry(tracked);
             add(&mut entry.measures, measures);
+            if !tracked.is_shortened {
+                add(&mut entry.own_measures, measures);
+            }
             entry.ops.push((op, weight));
             entry.writers.extend(is_write.then_some((client.session, weight)));
             (path, weight)
@@ -196,8 +201,7 @@ impl HeavyHitterSketch {
                 self.paths.insert(path, entry);
             } else {
                 let parent = rest.entry(path::parent(&path).into()).or_default();
-                parent.merge(&entry);
-                parent.is_subtree = true;
+                parent.merge(&HeavyHitterEntry { is_subtree: true, own_measures: [0; MEASURES], ..entry });
             }
         }
     }
@@ -229,6 +233,7 @@ impl HeavyHitterSketch {
             path: path.to_string(),
             is_subtree: entry.is_subtree,
             rates: rates(entry.measures),
+            own_rates: rates(entry.own_measures),
             op: entry.op(),
             writer: entry.writers.first().map(|(session, _)| describe(*session)),
         });
@@ -245,6 +250,7 @@ impl HeavyHitterSketch {
 impl HeavyHitterEntry {
     fn merge(&mut self, later: &HeavyHitterEntry) {
         add(&mut self.measures, later.measures);
+        add(&mut self.own_measures, later.own_measures);
         self.ops.extend_from_slice(&later.ops);
         self.paths.extend_from_slice(&later.paths);
         self.writers.extend_from_slice(&later.writers);
@@ -336,6 +342,8 @@ mod tests {
     use std::net::SocketAddr;
 
     use super::*;
+    use crate::inspect::activity::MemberReport;
+    use crate::inspect::diagnosis::{DiagnosticFindingKind, MemberDiagnosisInput, MemberQueryOutcome, diagnose};
     use crate::server::telemetry::metrics::{
         ConnectionActivityCounts, ReplyOrWatchEventMetricsInput, RequestActivityMetrics, SampledClientIdentity,
     };
@@ -508,5 +516,32 @@ mod tests {
         assert_eq!(main(&[("/a", 2), ("/a-b", 3), ("/a/x", 2)]), "/a");
         assert_eq!(main(&[("/a", 1), ("/b", 1)]), "/");
         assert_eq!(main(&[]), "");
+    }
+
+    fn diagnose_traffic(members: &[&HeavyHittersFixture]) -> Vec<DiagnosticFindingKind> {
+        let report = |(id, fixture): (i64, &&HeavyHittersFixture)| {
+            let ([short, _], role) = (fixture.report(), if id == 1 { "leader" } else { "follower" });
+            MemberReport { id: Some(id), role: role.to_owned(), short, ..MemberReport::default() }
+        };
+        let reports: Vec<MemberReport> = (1..).zip(members).map(report).collect();
+        let inputs = reports.iter().map(|report| MemberDiagnosisInput {
+            id: report.id,
+            state: MemberQueryOutcome::Reported(report),
+            reports_damage: false,
+        });
+        diagnose(&inputs.collect::<Vec<_>>(), true).iter().map(|finding| finding.kind).collect()
+    }
+
+    /// Regression test: once a child's traffic was added to a polled znode, none of the requests counted as its own.
+    #[test]
+    fn polling_is_found_although_a_child_has_a_little_traffic() {
+        let mut fixture = HeavyHittersFixture::new();
+        (0..500).for_each(|_| fixture.send(1, OpCodeMetricGroup::GetChildren, "/service".to_owned(), 100));
+        for number in 0..40 {
+            fixture.send(2, OpCodeMetricGroup::GetData, format!("/service/{number}"), 100);
+        }
+        fixture.end_second();
+        assert_eq!(hot_paths(&fixture.report()[0]), [("/service", true)]);
+        assert_eq!(diagnose_traffic(&[&fixture]), [DiagnosticFindingKind::PollingClient]);
     }
 }
