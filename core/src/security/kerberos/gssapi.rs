@@ -22,7 +22,20 @@ pub(super) enum GssContext {
 
 impl GssContext {
     /// Gets a ticket for `target`, and returns the initiator context with its first token.
+    ///
+    /// If a principal without a realm is not available in the default realm, tries the realm that `krb5.conf` maps its
+    /// host to, which ZooKeeper uses. That realm comes second because finding it can take a DNS lookup.
     pub(super) fn initiate(own: Option<&str>, target: &GssTargetName) -> Result<(Self, Secret), KerberosError> {
+        let result = Self::request_ticket(own, target);
+        if let (Err(KerberosError::Ticket(_)), GssTargetName::Principal(name)) = (&result, target)
+            && let Some(realm) = mapped_realm(name).filter(|realm| Some(realm) != default_realm().as_ref())
+        {
+            return Self::request_ticket(own, &GssTargetName::Principal(format!("{name}@{realm}")));
+        }
+        result
+    }
+
+    fn request_ticket(own: Option<&str>, target: &GssTargetName) -> Result<(Self, Secret), KerberosError> {
         let failed = |error| KerberosError::Ticket(error_message(error));
         let target = match target {
             GssTargetName::Service(name) => Name::new(name.as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)),
@@ -67,10 +80,7 @@ impl GssContext {
 
     /// Returns the initiator's principal and the local default realm.
     pub(super) fn names(&mut self) -> Result<(String, Option<String>), KerberosError> {
-        let initiator = display_name(self.inner().source_name())?;
-        // Find the default realm by canonicalising a name without one: the library appends it.
-        let local = display_name(principal("name").and_then(|name| name.canonicalize(Some(GSS_MECH_KRB5)))).ok();
-        Ok((initiator, local.and_then(|local| Some(local.split_once('@')?.1.to_owned()))))
+        Ok((display_name(self.inner().source_name())?, default_realm()))
     }
 
     fn inner(&mut self) -> &mut dyn SecurityContext {
@@ -92,6 +102,22 @@ fn credentials(own: Option<&str>, usage: CredUsage) -> Result<Cred, KerberosErro
 
 fn principal(name: &str) -> Result<Name, Error> {
     Name::new(name.as_bytes(), Some(GSS_NT_KRB5_PRINCIPAL))
+}
+
+fn default_realm() -> Option<String> {
+    realm_of(principal("name"))
+}
+
+/// Returns the realm in `[domain_realm]` for `name`, if it has the form `service/host` and names no realm.
+fn mapped_realm(name: &str) -> Option<String> {
+    let (service, host) = name.split_once('/').filter(|_| !name.contains('@'))?;
+    realm_of(Name::new(format!("{service}@{host}").as_bytes(), Some(GSS_NT_HOSTBASED_SERVICE)))
+}
+
+/// Returns the realm that the library appends when it canonicalises `name`.
+fn realm_of(name: Result<Name, Error>) -> Option<String> {
+    let canonical = display_name(name.and_then(|name| name.canonicalize(Some(GSS_MECH_KRB5)))).ok()?;
+    Some(canonical.split_once('@')?.1.to_owned()).filter(|realm| !realm.is_empty())
 }
 
 fn display_name(name: Result<Name, Error>) -> Result<String, KerberosError> {

@@ -207,6 +207,22 @@ fn mixed_members_authenticate_each_other() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a member requested tickets only in the default realm, whereas ZooKeeper finds the realm of the
+/// principal's host in `[domain_realm]`.
+#[test]
+fn members_find_each_others_realm_in_krb5_conf() -> TestResult {
+    let (Some(kdc), Some(zookeeper)) = (Kdc::find()?, ServerSoftware::zookeeper()?) else { return Ok(()) };
+    let config = std::fs::read_to_string(kdc.file("krb5.conf"))?;
+    let other_default = config.replace("default_realm = TEST.ORG", "default_realm = OTHER.ORG");
+    assert_ne!(config, other_default);
+    let config = kdc.write("mapped.conf", &format!("{other_default}[domain_realm]\nlocalhost = TEST.ORG\n"))?;
+    let sections = ["QuorumServer", "QuorumLearner"].map(|name| kdc.jaas_section(name, "server", "zkquorum/localhost"));
+    ensemble_builder(&kdc, &[menagerie_with_kerberos(&kdc), zookeeper])?
+        .set_all(&[(KRB5_CONF, &config), (JAAS_CONFIG_KEY, &kdc.write("members.conf", &sections.concat())?)])
+        .start()?;
+    Ok(())
+}
+
 /// Regression test: a member whose KDC did not answer logged only that another member's election port had timed out.
 #[test]
 fn member_names_the_kdc_if_its_login_times_out() -> TestResult {

@@ -97,8 +97,12 @@ fn parse(bytes: &[u8], password: &Secret) -> Result<KeyStoreContents, KeyStoreDe
         _ if ParsedCertificate::parse(&CertificateDer::from(bytes)).is_some() => Err(KeyStoreDecodeError::Other(
             "a DER certificate is not supported: convert it to PEM with `openssl x509 -inform DER -in FILE`".into(),
         )),
-        // PKCS#12 starts with a DER sequence.
-        [0x30, 0x80..=0xff, ..] => pkcs12::parse(bytes, password),
+        // PKCS#12 starts with a sequence. Bouncy Castle gives it an indefinite length, which DER does not allow.
+        [0x30, 0x80, ..] => Err(KeyStoreDecodeError::Other(
+            "BER-encoded PKCS#12 is not supported: convert it with `keytool -importkeystore -deststoretype PKCS12`"
+                .into(),
+        )),
+        [0x30, 0x81..=0xff, ..] => pkcs12::parse(bytes, password),
         _ if pem::has_only_openssl_trusted_certificates(bytes) => Err(KeyStoreDecodeError::Other(
             "OpenSSL's `TRUSTED CERTIFICATE` format is not supported: convert each one with `openssl x509 -in FILE`"
                 .into(),

@@ -142,6 +142,8 @@ fn unusable_store_error_names_the_cause_and_the_next_step() {
     for (error, cause, next_step) in [
         (decode_error(RC2_P12), "unsupported algorithm", "openssl pkcs12"),
         (decode_error(PBES2_3DES_P12), "unsupported algorithm", "openssl pkcs12"),
+        // Bouncy Castle writes indefinite lengths.
+        (decode_error(&[&[0x30, 0x80], &KEY_P12[4..], &[0, 0]].concat()), "BER", "keytool -importkeystore"),
         (decode_error(trusted.as_bytes()), "TRUSTED CERTIFICATE", "openssl x509"),
         (decode_error(format!("{PKCS8}{trusted}").as_bytes()), "TRUSTED CERTIFICATE", "openssl x509"),
         // `entries` runs after the store's password has been verified.
