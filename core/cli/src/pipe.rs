@@ -19,16 +19,26 @@ pub(crate) struct IgnoreBrokenPipe<W>(pub(crate) W);
 
 impl<W: Write> Write for IgnoreBrokenPipe<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self.0.write(bytes) {
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(bytes.len()),
-            result => result,
-        }
+        ignore_broken_pipe(self.0.write(bytes), bytes.len())
+    }
+
+    // Standard output stays locked during each of these two calls, so forwarding them keeps lines whole.
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        ignore_broken_pipe(self.0.write_all(bytes), ())
+    }
+
+    fn write_fmt(&mut self, text: std::fmt::Arguments<'_>) -> io::Result<()> {
+        ignore_broken_pipe(self.0.write_fmt(text), ())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        match self.0.flush() {
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            result => result,
-        }
+        ignore_broken_pipe(self.0.flush(), ())
+    }
+}
+
+fn ignore_broken_pipe<T>(result: io::Result<T>, instead: T) -> io::Result<T> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(instead),
+        result => result,
     }
 }

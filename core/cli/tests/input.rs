@@ -175,6 +175,7 @@ async fn connect_keeps_the_printwatches_setting() {
     assert_eq!(output.stdout, b"printwatches is off\n", "{output:?}");
 }
 
+/// Also a regression test: a line that was not UTF-8 ended the shell and its session.
 #[test]
 fn interactive_shell_starts_on_a_dumb_terminal() {
     if !Command::new("script").args(["-qec", "true", "/dev/null"]).output().is_ok_and(|it| it.status.success()) {
@@ -184,8 +185,9 @@ fn interactive_shell_starts_on_a_dumb_terminal() {
     let mut command = Command::new("script");
     command.args(["-qec", &format!("\"$PROGRAM\" cli --server {CLOSED_ADDRESS}"), "/dev/null"]);
     command.envs([("PROGRAM", env!("CARGO_BIN_EXE_menagerie")), ("TERM", "dumb"), ("MENAGERIE_HISTORY", "")]);
-    let output = run_with_input(&mut command, b"quit\n");
-    assert!(output.status.success(), "{output:?}");
+    let output = run_with_input(&mut command, b"get /caf\xe9\nquit\nversion\nquit\n");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && printed.contains("not UTF-8") && printed.contains("CLI version"), "{printed}");
 }
 
 /// Regression test: `bench` reads `--client-configuration` once per connection. A pipe can be read only once, so all

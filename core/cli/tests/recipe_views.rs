@@ -208,6 +208,20 @@ async fn unreadable_child_does_not_hide_the_others() {
     fixture.shutdown().await;
 }
 
+/// Regression test: the first line counted only the 200 contenders that were listed.
+#[tokio::test(flavor = "multi_thread")]
+async fn omitted_contenders_are_counted_in_the_first_line() {
+    let mut fixture = ShellFixture::new().await;
+    fixture.create_all(&[("/lock", "", CreateMode::Persistent)]).await;
+    for _ in 0..203 {
+        let contender = "/lock/_c_00000000-0000-0000-0000-000000000000-lock-";
+        fixture.create_all(&[(contender, "", CreateMode::EphemeralSequential)]).await;
+    }
+    let output = fixture.run("recipes /lock").await;
+    assert!(output.lines().next().unwrap().ends_with(", holds: 1, waits: 202"), "{output}");
+    fixture.shutdown().await;
+}
+
 /// Regression test: the services of a registry after the first 200 were omitted without a note.
 #[tokio::test(flavor = "multi_thread")]
 async fn omitted_services_are_counted() {

@@ -112,7 +112,7 @@ impl Shell {
             self.history.pop_front();
             self.history_start += 1;
         }
-        self.history.push_back(line.trim().to_owned());
+        self.history.push_back(line.trim_ascii().to_owned());
         self.run_words(&words, out).await
     }
 

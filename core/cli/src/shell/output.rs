@@ -17,10 +17,11 @@ pub(super) struct ShellOutputSettings {
     pub(super) style: TerminalStyle,
 }
 
-/// Writes a value as one line of JSON.
+/// Writes a value as one line of JSON, in a single call so that a watch event cannot be printed in the middle of it.
 pub(super) fn write_json(out: ShellOutputWriter<'_>, value: &impl Serialize) -> std::io::Result<()> {
-    serde_json::to_writer(&mut *out, value)?;
-    out.write_all(b"\n")
+    let mut line = serde_json::to_vec(value)?;
+    line.push(b'\n');
+    out.write_all(&line)
 }
 
 /// The writer that commands print to.

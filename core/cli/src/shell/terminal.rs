@@ -49,27 +49,34 @@ pub(super) fn run(options: ShellOptions, style: TerminalStyle, runtime: &Handle)
         let _ = editor.load_history(file);
     }
     greet(&shell, style, runtime);
-    loop {
+    let mut skips_line = false;
+    let result = loop {
         let (client, directory) = (shell.client().clone(), shell.directory().to_owned());
         editor.set_helper(Some(ShellCompleter { client, directory, runtime: runtime.clone() }));
-        match editor.readline(&shell.prompt()) {
-            Ok(line) => {
+        match (std::mem::take(&mut skips_line), editor.readline(&shell.prompt())) {
+            (true, Ok(_)) => {}
+            (false, Ok(line)) => {
                 add_to_history(&mut editor, &line);
                 if run_line(&mut shell, &line, style, runtime) == ShellControlFlow::Quit {
-                    break;
+                    break Ok(());
                 }
             }
             // Ctrl-C discards the current line, as in other shells.
-            Err(ReadlineError::Interrupted) => {}
-            Err(ReadlineError::Eof) => break,
-            Err(error) => return Err(terminal(error)),
+            (_, Err(ReadlineError::Interrupted)) => {}
+            (_, Err(ReadlineError::Eof)) => break Ok(()),
+            // The editor stops at the invalid byte. The rest of the line must not run as a command of its own.
+            (_, Err(ReadlineError::Io(error))) if error.kind() == std::io::ErrorKind::InvalidData => {
+                note!("the input is not UTF-8, so it is ignored: check the terminal's encoding, and press Enter");
+                skips_line = true;
+            }
+            (_, Err(error)) => break Err(terminal(error)),
         }
-    }
+    };
     if let Some(file) = &history {
         save(&mut editor, file);
     }
     runtime.block_on(shell.close());
-    Ok(())
+    result
 }
 
 fn greet(shell: &Shell, style: TerminalStyle, runtime: &Handle) {

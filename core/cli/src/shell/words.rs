@@ -1,4 +1,4 @@
-//! Splits a line into words at whitespace.
+//! Splits a line into words at ASCII whitespace. As in `zkCli.sh`, a no-break space is part of an argument.
 //!
 //! POSIX shell quoting applies to a word that starts with a quote, and to an option such as `--name='a b'`. Any other
 //! word is literal, as in `zkCli.sh`, so that JSON without spaces needs no quotes.
@@ -68,7 +68,10 @@ fn scan(line: &str) -> TokenizedShellLine {
     let (mut open, mut inside, mut escaped) = (None, false, false);
     for (column, (at, c)) in line.char_indices().enumerate() {
         let quote = open.map(|(quote, _)| quote);
-        if !inside && !c.is_whitespace() {
+        // Text pasted from a web page can have no-break spaces before and after the command's name.
+        let is_in_command = words.len() == usize::from(inside);
+        let is_separator = c.is_ascii_whitespace() || (is_in_command && c.is_whitespace());
+        if !inside && !is_separator {
             words.push(ShellWord { start: at, text: String::new() });
             inside = true;
         }
@@ -88,7 +91,7 @@ fn scan(line: &str) -> TokenizedShellLine {
             ('\\', None | Some('"')) => escaped = true,
             ('\'' | '"', None) => open = Some((c, column + 1)),
             (_, Some(quote)) if c == quote => open = None,
-            (_, None) if c.is_whitespace() => inside = false,
+            (_, None) if is_separator => inside = false,
             _ => word.text.push(c),
         }
     }
@@ -159,5 +162,14 @@ mod tests {
         for data in [r#"{"version":1,"dir":"C:\\x"}"#, r"C:\dir", "it's"] {
             assert_eq!(split(&format!("set /a {data}")).unwrap(), ["set", "/a", data]);
         }
+    }
+
+    /// Regression test: `deleteall` of a name that ends in a no-break space deleted the znode without that space.
+    #[test]
+    fn only_ascii_whitespace_separates_arguments() {
+        for name in ["/a\u{a0}", "/a\u{3000}b", "\u{2003}"] {
+            assert_eq!(split(&format!("deleteall {name}\r\n")).unwrap(), ["deleteall", name]);
+        }
+        assert_eq!(split("\u{a0} cd\u{a0}/a").unwrap(), ["cd", "/a"], "no command has a space in its name");
     }
 }

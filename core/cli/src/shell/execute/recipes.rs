@@ -91,7 +91,7 @@ impl ShellCommandRunner<'_> {
         if !self.format.json {
             let count = match recipe {
                 RecipeKind::Counter(value) => format!(", at {value}"),
-                _ => summary(entries),
+                _ => summary(finding),
             };
             writeln!(out, "{path}: {}{count}", recipe.name())?;
         }
@@ -183,14 +183,14 @@ async fn services(
     Ok(services)
 }
 
-/// Counts the entries by role, for example `, holds: 1, waits: 2`.
-fn summary(entries: &[DetectedRecipeZnode]) -> String {
+/// Counts the listed and the omitted entries by role, for example `, holds: 1, waits: 2`.
+fn summary(finding: &DetectedRecipe) -> String {
     let mut counts: Vec<(&str, usize)> = Vec::new();
-    for entry in entries {
-        let name = entry.role.name();
+    let listed = finding.entries.iter().map(|entry| (entry.role.name(), entry.count));
+    for (name, more) in listed.chain(finding.more_roles.iter().map(|role| (role.name(), 1))) {
         match counts.iter_mut().find(|(counted, _)| *counted == name) {
-            Some((_, count)) => *count = count.saturating_add(entry.count),
-            None => counts.push((name, entry.count)),
+            Some((_, count)) => *count = count.saturating_add(more),
+            None => counts.push((name, more)),
         }
     }
     let counts: Vec<String> = counts.into_iter().map(|(name, count)| format!(", {name}: {count}")).collect();
