@@ -237,7 +237,7 @@ fn has_same_voters(left: &EnsembleConfig, right: &EnsembleConfig) -> bool {
 /// An existing marker stays.
 fn create_marker(marker: MemberMarkerFileKind, directory: &Path) -> Result<(), storage::Error> {
     match marker.set(disk().as_ref(), directory, true) {
-        Err(storage::Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::StorageFull => Ok(()),
+        Err(error) if error.is_disk_full() => Ok(()),
         written => written,
     }
 }
@@ -429,7 +429,7 @@ fn open_replica(
         commits,
         missing: MissingDataFileMonitor::new(config, Arc::clone(&snapshotter.missing)),
         snapshotter,
-        fsync_warn_threshold: Duration::from_millis(config.fsync_warning_threshold_ms.into()),
+        fsync_warn_threshold: Duration::from_millis(config.fsync_warning_threshold_ms),
         sync_limit: Duration::from_millis(config.tick_time_ms.into()) * config.sync_limit_ticks.unwrap_or(0),
         clock,
         metrics: Arc::clone(metrics),
@@ -603,7 +603,7 @@ fn replica_config(config: &ServerConfig) -> replica::ReplicaConfig {
         max_txn_bytes: config.max_txn_bytes(),
         container_check_interval_ms: config.container_check_interval_ms.into(),
         container_max_per_minute: config.container_max_per_minute.into(),
-        container_max_never_used_ms: config.container_max_never_used_ms.into(),
+        container_max_never_used_ms: i64::try_from(config.container_max_never_used_ms).unwrap_or(i64::MAX),
         auth: config.auth.clone(),
         ..replica::ReplicaConfig::new(config.session_server_id())
     }

@@ -181,6 +181,12 @@ impl Error {
         matches!(self, Error::Corrupt { .. } | Error::NoReadableSnapshot { .. })
     }
 
+    /// Returns whether a write failed for lack of space, on the device or within a file system quota.
+    pub fn is_disk_full(&self) -> bool {
+        use std::io::ErrorKind::{QuotaExceeded, StorageFull};
+        matches!(self, Error::Io { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded))
+    }
+
     /// Returns whether files are corrupt or missing, so that acknowledged writes may be lost.
     pub fn is_damage(&self) -> bool {
         let is_missing = matches!(

@@ -4,7 +4,6 @@
 //! Until the member's first write, putting a missing file back is therefore enough to undo the decision.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -296,7 +295,7 @@ impl StorageStartupContext<'_> {
         let mut writer = ZxidWatermarkFileWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
         match writer.replace() {
             // A server must be able to start on a full disk, so that it can purge. Its first write tries again.
-            Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::StorageFull => {}
+            Err(error) if error.is_disk_full() => {}
             replaced => replaced?,
         }
         Ok(RecoveredStorage { data, history, store: self.store().with_watermarks(writer, None) })

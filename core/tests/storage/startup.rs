@@ -637,3 +637,19 @@ fn member_with_a_lowered_size_limit_names_the_key() {
     }
     assert_eq!(start(&mem).history, INTACT);
 }
+
+/// Regression test: a server started on a full disk, so that it could purge, but not if a file system quota was full.
+#[test]
+fn start_treats_an_exceeded_quota_like_a_full_disk() {
+    let (mem, _) = member();
+    let writes_needed = |kind| {
+        (0..100).find(|after| {
+            let mem = mem.fork();
+            mem.fail_after(*after, kind);
+            start_with(&mem, &options()).is_ok()
+        })
+    };
+    let on_a_full_disk = writes_needed(ErrorKind::StorageFull).unwrap();
+    assert!(Some(on_a_full_disk) < writes_needed(ErrorKind::Other));
+    assert_eq!(writes_needed(ErrorKind::QuotaExceeded), Some(on_a_full_disk));
+}

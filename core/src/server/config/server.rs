@@ -76,7 +76,7 @@ pub struct ServerConfig {
     /// to help.
     pub adaptive_commit_delay: bool,
     /// `fsync.warningthresholdms`, in milliseconds: a slower fsync logs a warning.
-    pub fsync_warning_threshold_ms: u32,
+    pub fsync_warning_threshold_ms: u64,
     /// `snapshot.trust.empty`: allow recovery from transaction logs without a snapshot.
     pub snapshot_trust_empty: bool,
     /// `snapshot.compression.method`: compression for new snapshots. All formats can be read regardless of this
@@ -142,7 +142,7 @@ pub struct ServerConfig {
     pub container_max_per_minute: u32,
     /// `znode.container.maxNeverUsedIntervalMs`, in milliseconds: how long to keep a container that never had a child.
     /// 0 means forever.
-    pub container_max_never_used_ms: u32,
+    pub container_max_never_used_ms: u64,
     /// `readonlymode.enabled`: serve reads without a quorum.
     pub read_only_mode_enabled: bool,
     /// `reconfigEnabled`: allow dynamic reconfiguration of the ensemble.

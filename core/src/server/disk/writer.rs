@@ -423,7 +423,9 @@ impl DiskWriter {
         let entries = txns as usize + self.queue.entries();
         self.queue.fsync_time.record(took);
         self.is_concurrent = entries > 1 || self.is_ensemble_member();
-        self.notify(EventLoopInput::Persisted(through))?;
+        // Continue with the queued entries if the event loop has stopped. A follower may have applied them, and its
+        // final snapshot then needs them in the log.
+        let _stopped = self.notify(EventLoopInput::Persisted(through));
         if self.reclaimer.record_logged(bytes) {
             self.next_maintenance = Instant::now();
         }
@@ -688,6 +690,18 @@ mod tests {
         let sender = DiskTaskSender(Arc::clone(&writer.queue));
         sender.send(&mut vec![DiskTask::Append(batch)]).unwrap();
         sender
+    }
+
+    /// Regression test: a stop during an fsync dropped the entries that were queued behind it. A follower may have
+    /// applied them, so its final snapshot then failed.
+    #[test]
+    fn queued_entries_are_logged_after_the_event_loop_has_stopped() {
+        let (_home, received, mut writer) = new_writer(Some(0));
+        drop(received);
+        let (done, _) = std::sync::mpsc::channel();
+        let roll = DiskTask::Checkpoint(LogRollRequest { snapshot: false, done });
+        assert!(writer.execute(vec![DiskTask::Append(batch(1, 64)), roll, DiskTask::Append(batch(2, 64))]).is_ok());
+        assert_eq!(writer.snapshotter.durable(), Zxid(2));
     }
 
     /// Regression test: a purge counted the corrupt snapshots that a reload had skipped, and deleted the loaded one.

@@ -321,15 +321,15 @@ impl LogReader {
         &mut self,
         reject: impl Fn(&RawLogRecord) -> Option<&'static str>,
     ) -> Result<Option<(LogFileTxn, bool)>, Error> {
+        // If the file is still being written, the read buffer may hold stale zeros where there are now records. The
+        // file may also have grown, or lost its preallocated space in a roll. Reread once before reporting an error.
         match self.try_next(&reject) {
-            // If the file is still being written, the read buffer may hold stale zeros where there are now records.
-            // Reread once before reporting corruption.
-            Err(Error::Corrupt { .. }) => {
-                self.seek(self.offset)?;
-                self.try_next(&reject)
-            }
-            tried => tried,
+            Err(Error::Corrupt { .. }) => {}
+            Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::UnexpectedEof => {}
+            tried => return tried,
         }
+        self.refresh()?;
+        self.try_next(&reject)
     }
 
     fn try_next(

@@ -253,19 +253,35 @@ fn next_unchecked_returns_and_flags_a_record_with_a_wrong_checksum() {
 }
 
 /// Regression test: `migrate` and the offline tools read the logs of running servers. Stale zeros in the read buffer,
-/// followed by newly written records, were reported as corruption.
+/// followed by newly written records, were reported as corruption. So was a record across the file's former end.
 #[test]
 fn concurrent_append_is_not_reported_as_corruption() {
     let (whole, starts) = file();
-    let mut partial = whole[..starts[1]].to_vec();
-    partial.resize(whole.len(), 0);
+    for first_len in [whole.len(), starts[1] + 20] {
+        let mut partial = whole[..starts[1]].to_vec();
+        partial.resize(first_len, 0);
+        let ((mem, disk), path) = (disk_with_dir("/log"), Path::new("/log/log.1"));
+        mem.insert_file(path, &partial);
+        let mut reader = LogReader::open(&disk, path, LIMIT).unwrap();
+        assert_eq!(reader.next_entry().unwrap().unwrap().zxid, Zxid(1));
+        mem.insert_file(path, &whole);
+        let rest = std::iter::from_fn(|| reader.next_entry().unwrap()).map(|entry| entry.zxid.0);
+        assert_eq!(rest.collect::<Vec<_>>(), [2, 3]);
+    }
+}
+
+/// Regression test: a server removes the preallocated space when it rolls its log. A tool that was reading the file
+/// then failed with an I/O error.
+#[test]
+fn concurrent_roll_is_not_reported_as_an_error() {
+    let mut bytes = header().to_bytes().to_vec();
+    (1..=100).for_each(|zxid| bytes.extend(log_record(&entry(zxid, READ_BUFFER_BYTES / 80))));
     let ((mem, disk), path) = (disk_with_dir("/log"), Path::new("/log/log.1"));
-    mem.insert_file(path, &partial);
+    mem.insert_file(path, &[&bytes[..], &[0; 4096]].concat());
     let mut reader = LogReader::open(&disk, path, LIMIT).unwrap();
-    assert_eq!(reader.next_entry().unwrap().unwrap().zxid, Zxid(1));
-    mem.insert_file(path, &whole);
-    let rest = std::iter::from_fn(|| reader.next_entry().unwrap()).map(|entry| entry.zxid.0);
-    assert_eq!(rest.collect::<Vec<_>>(), [2, 3]);
+    disk.truncate(path, bytes.len() as u64).unwrap();
+    assert_eq!(std::iter::from_fn(|| reader.next_entry().unwrap()).count(), 100);
+    assert_eq!(reader.end(), Some(&LogFileEndState::Clean));
 }
 
 /// Regression test: a log of ZooKeeper 3.9 was reported as damaged if an error transaction repeated the previous zxid.

@@ -103,7 +103,7 @@ const GENERAL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("txnLogSizeLimitInKb", |d, v| put(&mut d.config.txn_log_size_limit_kb, v.long().map(size_limit))),
     ("clientWatchLimitInKb", |d, v| put(&mut d.config.client_watch_limit_kb, v.long().map(size_limit))),
     ("maxCnxns", |d, v| put(&mut d.config.max_cnxns, v.int_raised_to(0))),
-    ("fsync.warningthresholdms", |d, v| put(&mut d.config.fsync_warning_threshold_ms, v.int_raised_to(0))),
+    ("fsync.warningthresholdms", |d, v| put(&mut d.config.fsync_warning_threshold_ms, v.long_raised_to_zero())),
     ("forceSync", |d, v| put(&mut d.config.force_sync, v.yes_no(true))),
     ("adaptiveCommitDelay", |d, v| put(&mut d.config.adaptive_commit_delay, v.boolean())),
     ("4lw.commands.whitelist", |d, v| put(&mut d.config.four_letter_words, Ok(FourLetterWhitelist::parse(v.0)))),
@@ -144,7 +144,7 @@ const GENERAL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("jute.maxbuffer", |d, v| put(&mut d.config.jute_maxbuffer, v.int(1024, MAX_INT).map(|bytes| bytes as usize))),
     ("readonlymode.enabled", |d, v| put(&mut d.config.read_only_mode_enabled, v.boolean())),
     ("znode.container.maxPerMinute", |d, v| put(&mut d.config.container_max_per_minute, v.int(1, MAX_INT))),
-    ("znode.container.maxNeverUsedIntervalMs", |d, v| put(&mut d.config.container_max_never_used_ms, v.int_raised_to(0))),
+    ("znode.container.maxNeverUsedIntervalMs", |d, v| put(&mut d.config.container_max_never_used_ms, v.long_raised_to_zero())),
     ("znode.container.checkIntervalMs", |d, v| put(&mut d.config.container_check_interval_ms, v.int(1, MAX_INT))),
 ];
 

@@ -193,7 +193,7 @@ fn every_key_sets_its_own_field() {
         ("jute.maxbuffer=0x400000", |c| c.jute_maxbuffer = 4 << 20),
         ("readonlymode.enabled=true", |c| c.read_only_mode_enabled = true),
         ("znode.container.maxPerMinute=7", |c| c.container_max_per_minute = 7),
-        ("znode.container.maxNeverUsedIntervalMs=8", |c| c.container_max_never_used_ms = 8),
+        ("znode.container.maxNeverUsedIntervalMs=2592000000", |c| c.container_max_never_used_ms = 2_592_000_000),
         ("znode.container.checkIntervalMs=10", |c| c.container_check_interval_ms = 10),
     ];
     assert_each_sets_only_its_field(table);

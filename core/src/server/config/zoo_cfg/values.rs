@@ -83,6 +83,11 @@ impl RawConfigValue<'_> {
         Ok(u32::try_from(self.int(i32::MIN, i32::MAX)?).unwrap_or(0).max(min))
     }
 
+    /// Parses a Java `long`, and replaces a negative value with zero.
+    pub(super) fn long_raised_to_zero(self) -> Result<u64, InvalidConfigValue> {
+        Ok(self.long()?.max(0).cast_unsigned())
+    }
+
     /// Parses a timeout in milliseconds, where zero or less means no timeout.
     pub(super) fn timeout_ms(self) -> Result<u32, InvalidConfigValue> {
         Ok(optional_limit(self)?.unwrap_or(MAX_INT))
