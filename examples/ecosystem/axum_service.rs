@@ -45,7 +45,8 @@ async fn serve() -> Result<(), BoxError> {
     let (stop_job, job_stopped) = oneshot::channel();
     let (stop_server, server_stopped) = oneshot::channel();
     let job = Election::run("/web/leader", address.to_string(), leader_job).until(dropped(job_stopped));
-    let server = axum::serve(listener, router).with_graceful_shutdown(dropped(server_stopped));
+    let server = axum::serve(listener, router).with_graceful_shutdown(dropped(server_stopped)).into_future();
+    let server = tokio::spawn(server);
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let shutdown = async move {
         tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} }
@@ -58,11 +59,11 @@ async fn serve() -> Result<(), BoxError> {
             _ = terminate.recv() => {}
         }
         drop(stop_server);
+        let _timed_out = tokio::time::timeout(Duration::from_secs(10), server).await; // axum has no limit of its own.
         Ok::<(), BoxError>(())
     };
     println!("listening on {address}");
-    let (job, server) = (async { job.await.map_err(BoxError::from) }, async { server.await.map_err(BoxError::from) });
-    tokio::try_join!(job, server, shutdown)?;
+    tokio::try_join!(async { job.await.map_err(BoxError::from) }, shutdown)?;
     Ok(client.close().await?)
 }
 

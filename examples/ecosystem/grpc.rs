@@ -22,7 +22,7 @@ use tower::BoxError;
 use tower::balance::p2c::Balance;
 use tower::buffer::Buffer;
 use tower::discover::Discover;
-use tower::load::{CompleteOnResponse, PendingRequestsDiscover};
+use tower::load::Constant;
 use tower::util::{BoxCloneSyncService, MapErr, MapResponse};
 
 /// The response header that names the instance that answered.
@@ -44,13 +44,15 @@ pub fn connect(instance: &ServiceInstance<()>) -> Result<Channel, BoxError> {
     Ok(Endpoint::from_shared(uri)?.connect_timeout(CALL_TIMEOUT).timeout(CALL_TIMEOUT).connect_lazy())
 }
 
-/// Creates a balancer that compares two random instances, and calls the one with fewer calls in progress.
+/// Creates a balancer that calls a random instance.
+///
+/// It does not prefer instances with few calls in progress. Calls to a crashed instance fail at once, so that instance
+/// would receive most calls and retries.
 pub fn balance<D>(discover: D) -> BalancedGrpcChannel
 where
     D: Discover<Key = Arc<str>, Service = Channel, Error = Error> + Send + Unpin + 'static,
 {
-    let loads = PendingRequestsDiscover::new::<Request<Body>>(discover, CompleteOnResponse::default());
-    let balancer: Balance<_, Request<Body>> = Balance::new(loads);
+    let balancer: Balance<_, Request<Body>> = Balance::new(Constant::new(discover, 0));
     // The buffer moves the balancer into a task, so that callers can share it.
     let shared: Buffer<Request<Body>, _> = Buffer::new(balancer, MAX_QUEUED_CALLS);
     BoxCloneSyncService::new(MapErr::new(shared, Status::from_error))

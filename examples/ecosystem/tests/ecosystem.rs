@@ -106,6 +106,27 @@ async fn tonic_retries_cover_a_shutdown_that_the_caller_cannot_see() -> Result {
     Ok(())
 }
 
+/// Regression test: the balancer preferred the instance with fewer calls in progress. Calls to a stopped instance fail
+/// at once, so it received every call and every retry while the other instance was busy.
+#[tokio::test]
+async fn tonic_retries_reach_a_busy_instance() -> Result {
+    let service = TestService::server().await?;
+    let (servers, (caller, proxy)) = (service.client().await?, service.client_with_proxy().await?);
+    let _staying = RegisteredGrpcServer::start(&servers, "staying").await?;
+    let resolver = ServiceResolver::<()>::at("/services", "health").on(&caller).await?;
+    let balancer = balance(resolver.into_discover(connect));
+    // This call stays in progress, because it is not polled again. The balancer dispatches it before the next one.
+    let mut long_call = Box::pin(call(&balancer));
+    assert!(futures_util::poll!(&mut long_call).is_pending());
+    assert_eq!(call(&balancer).await?, "staying");
+    let leaving = RegisteredGrpcServer::start(&servers, "leaving").await?;
+    eventually("the new instance answers", async || Ok(call(&balancer).await?), |id| id == "leaving").await?;
+    proxy.partition().await;
+    leaving.shut_down(async {}).await?;
+    assert_eq!(soon("a call succeeds", call_with_retries(&balancer)).await??, "staying");
+    Ok(())
+}
+
 #[tokio::test]
 async fn tonic_example_runs() -> Result {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tonic_client"));
