@@ -2,7 +2,6 @@
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::assert_matches;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -172,18 +171,27 @@ fn guard_reports_its_loss_while_the_acquiring_runtime_is_idle() -> TestResult {
     let idle = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     runtime.block_on(async {
         let (other, (client, proxy)) = (service.client().await?, service.client_with_proxy().await?);
-        let holder = Lock::acquire(service.path("lock")).on(&other).await?;
-        let mut wait = pin!(Lock::acquire(service.path("lock")).on(&client).enqueue().await?.wait());
-        let mut waiting = std::future::poll_fn(|context| {
-            let _entered = idle.enter();
-            wait.as_mut().poll(context)
-        });
-        // The first `getData` watches the predecessor, and the second one the waiter's own znode.
-        let reads = proxy.request_count(OpCode::GetData);
-        while proxy.request_count(OpCode::GetData) == reads {
-            assert!(futures_util::poll!(&mut waiting).is_pending());
-            client.exists("/").await?;
-        }
+        let (mut attempt, idle) = (0, &idle);
+        let (holder, mut waiting) = loop {
+            attempt += 1;
+            let path = service.path(&format!("lock-{attempt}"));
+            let holder = Lock::acquire(&path).on(&other).await?;
+            let mut wait = Box::pin(Lock::acquire(&path).on(&client).enqueue().await?.wait());
+            let mut waiting = std::future::poll_fn(move |context| {
+                let _entered = idle.enter();
+                wait.as_mut().poll(context)
+            });
+            // The first `getData` watches the predecessor, and the second one the waiter's own znode.
+            let reads = proxy.request_count(OpCode::GetData);
+            while proxy.request_count(OpCode::GetData) == reads {
+                assert!(futures_util::poll!(&mut waiting).is_pending());
+                client.exists("/").await?;
+            }
+            // One poll sends both if the first reply arrives during that poll. Then start again.
+            if proxy.request_count(OpCode::GetData) == reads + 1 {
+                break (holder, waiting);
+            }
+        };
         proxy.inject(ProxyFault::BeforeRequest(OpCode::GetData));
         assert!(futures_util::poll!(&mut waiting).is_pending());
         wait_for_fault(&proxy).await?;

@@ -41,7 +41,7 @@ async fn events_of_a_command_are_printed_before_the_next_command() {
     shell.close().await;
 }
 
-/// Records what each call would write while it holds the lock of standard output.
+/// Records the text of each call. Standard output is locked for one call at a time.
 #[derive(Default)]
 struct WriteRecorder(Vec<String>);
 

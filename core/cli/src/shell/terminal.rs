@@ -54,7 +54,6 @@ pub(super) fn run(options: ShellOptions, style: TerminalStyle, runtime: &Handle)
         let (client, directory) = (shell.client().clone(), shell.directory().to_owned());
         editor.set_helper(Some(ShellCompleter { client, directory, runtime: runtime.clone() }));
         match (std::mem::take(&mut skips_line), editor.readline(&shell.prompt())) {
-            (true, Ok(_)) => {}
             (false, Ok(line)) => {
                 add_to_history(&mut editor, &line);
                 if run_line(&mut shell, &line, style, runtime) == ShellControlFlow::Quit {
@@ -62,7 +61,7 @@ pub(super) fn run(options: ShellOptions, style: TerminalStyle, runtime: &Handle)
                 }
             }
             // Ctrl-C discards the current line, as in other shells.
-            (_, Err(ReadlineError::Interrupted)) => {}
+            (_, Err(ReadlineError::Interrupted)) | (true, Ok(_)) => {}
             (_, Err(ReadlineError::Eof)) => break Ok(()),
             // The editor stops at the invalid byte. The rest of the line must not run as a command of its own.
             (_, Err(ReadlineError::Io(error))) if error.kind() == std::io::ErrorKind::InvalidData => {

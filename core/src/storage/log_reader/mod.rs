@@ -171,8 +171,9 @@ pub enum LogFileEndState {
 
 /// A reader for one transaction log file.
 ///
-/// A file that is still being written is read up to the length that it had when it was opened. Records after the last
-/// durable transaction may be incomplete, so a caller that needs durable data must stop at that transaction.
+/// If the file is still being written, the reader may or may not see the records that are appended meanwhile. Records
+/// after the last durable transaction may be incomplete, so a caller that needs durable data must stop at that
+/// transaction.
 pub struct LogReader {
     disk: Arc<dyn Disk>,
     path: Arc<Path>,

@@ -211,13 +211,14 @@ fn mixed_members_authenticate_each_other() -> TestResult {
 /// principal's host in `[domain_realm]`.
 #[test]
 fn members_find_each_others_realm_in_krb5_conf() -> TestResult {
-    let (Some(kdc), Some(zookeeper)) = (Kdc::find()?, ServerSoftware::zookeeper()?) else { return Ok(()) };
+    let Some(kdc) = Kdc::find()? else { return Ok(()) };
     let config = std::fs::read_to_string(kdc.file("krb5.conf"))?;
     let other_default = config.replace("default_realm = TEST.ORG", "default_realm = OTHER.ORG");
     assert_ne!(config, other_default);
     let config = kdc.write("mapped.conf", &format!("{other_default}[domain_realm]\nlocalhost = TEST.ORG\n"))?;
-    let sections = ["QuorumServer", "QuorumLearner"].map(|name| kdc.jaas_section(name, "server", "zkquorum/localhost"));
-    ensemble_builder(&kdc, &[menagerie_with_kerberos(&kdc), zookeeper])?
+    let sections = [("QuorumServer", "zkquorum/localhost"), ("QuorumLearner", "member/127.0.0.1")]
+        .map(|(name, principal)| kdc.jaas_section(name, "server", principal));
+    ensemble_builder(&kdc, &[menagerie_with_kerberos(&kdc), menagerie_with_kerberos(&kdc)])?
         .set_all(&[(KRB5_CONF, &config), (JAAS_CONFIG_KEY, &kdc.write("members.conf", &sections.concat())?)])
         .start()?;
     Ok(())
