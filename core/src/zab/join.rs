@@ -60,7 +60,8 @@ impl ZabPeer {
         if is_stuck {
             self.restart_election(now_ms, RoleExitReason::Superseded);
         } else {
-            // The winner may have its quorum and only be waiting for its disk, so a connected learner asks it first.
+            // The election winner may have its quorum and only be waiting for its disk. Record the time, so that
+            // `check_join` asks the winner whether it leads before a connected learner gives up.
             self.superseded_ms.get_or_insert(now_ms);
         }
     }

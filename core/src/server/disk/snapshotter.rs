@@ -476,7 +476,7 @@ const MIN_SLEEP: Duration = Duration::from_millis(2);
 /// Maximum sleep, so that one disk stall does not delay the snapshot excessively.
 const MAX_SLEEP: Duration = Duration::from_millis(250);
 
-/// Tracks the accumulated sleep time of a paced snapshot.
+/// Paces a snapshot: adds up the sleep time that is due for its work, until that is long enough for one sleep.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotPacer {
     owed: Duration,
