@@ -175,7 +175,8 @@ async fn connect_keeps_the_printwatches_setting() {
     assert_eq!(output.stdout, b"printwatches is off\n", "{output:?}");
 }
 
-/// Also a regression test: a line that was not UTF-8 ended the shell and its session.
+/// Regression test: a line that was not UTF-8 ended the shell and its session. The first `quit` below is ignored,
+/// because the shell treats it as the rest of that line.
 #[test]
 fn interactive_shell_starts_on_a_dumb_terminal() {
     if !Command::new("script").args(["-qec", "true", "/dev/null"]).output().is_ok_and(|it| it.status.success()) {

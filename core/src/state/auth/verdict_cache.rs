@@ -133,7 +133,7 @@ mod tests {
         assert_eq!((verdicts, cache.cost()), ([true, false, true, true], check_cost(&first, &[])));
     }
 
-    /// Regression test: a watch event scanned a long ACL for each identity of each watcher, and later still for each
+    /// Regression test: a watch event scanned a long ACL for each identity of each watcher, including each
     /// client address.
     #[test]
     fn long_acl_is_not_scanned_for_each_client() {
