@@ -172,10 +172,15 @@ impl ZabPeerCore {
         self.tree.is_outvoted || self.tree.disputes.iter().any(|id| self.members.quorums().is_voter(*id))
     }
 
-    /// Returns whether to send a snapshot even to a learner that could be synced from the log. A leader whose tree may
-    /// be wrong does not, so that the learner's tree remains independent evidence.
+    /// Returns whether this leader may send a snapshot to a learner that could be synced from the log. A leader whose
+    /// tree may be wrong does not, so that the learner's tree remains independent evidence.
+    pub(super) fn may_prefer_snapshots(&self) -> bool {
+        !self.tree.is_suspect && !self.is_tree_disputed()
+    }
+
+    /// Returns whether to send a snapshot to every learner, because of `forceSnapshotSync`.
     pub(super) fn forces_snapshots(&self) -> bool {
-        self.config.force_snapshot_sync && !self.tree.is_suspect && !self.is_tree_disputed()
+        self.config.force_snapshot_sync && self.may_prefer_snapshots()
     }
 
     /// Returns whether the bytes queued for the local disk have reached `backlog_bytes`.

@@ -115,6 +115,7 @@ pub enum ZabOutput {
         /// The learner's link.
         link: QuorumLinkId,
         /// The zxid up to which the snapshot is complete. It may also contain parts of later transactions.
+        /// For a ZooKeeper learner, this can be the start of the leader's epoch.
         zxid: Zxid,
     },
     /// Leader: reply with [`super::ZabInput::Flushed`] once all data queued on this link so far, including any

@@ -40,6 +40,20 @@ pub(super) fn plan(log: &InMemoryTxnLogTail, last: Zxid) -> LearnerSyncPlan {
     }
 }
 
+/// Like [`plan`], for a learner that runs ZooKeeper. Its truncation keeps an uncommitted transaction if the target zxid
+/// is not a record in its log, for example because it is only in a snapshot.
+///
+/// As ZooKeeper's `LearnerHandler` does, this chooses SNAP instead of TRUNC once a later epoch has a commit, or if the
+/// leader is established and the target is the start of an epoch, which no log contains.
+pub(super) fn plan_for_zookeeper(log: &InMemoryTxnLogTail, last: Zxid, is_established: bool) -> LearnerSyncPlan {
+    match plan(log, last) {
+        LearnerSyncPlan::Trunc { to } if last < log.delivered() || (is_established && to.counter() == 0) => {
+            LearnerSyncPlan::Snap
+        }
+        plan => plan,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -140,6 +140,8 @@ scenarios! {
     vote_received_before_the_election_is_replayed
     voter_that_rejoins_after_a_later_round_counts_again
     window_keeps_commits_that_the_leader_has_not_written
+    zookeeper_learner_gets_no_trunc_across_epochs
+    zookeeper_learner_gets_no_trunc_to_an_epoch_start
 }
 
 /// Regression test: a member with intact files logged only that damaged data was moved, which suggests a faulty disk.

@@ -6,7 +6,7 @@ use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
 use crate::zab::broadcast::ProposalTracker;
 use crate::zab::core::ZabPeerCore;
-use crate::zab::sync_plan::{LearnerSyncPlan, plan};
+use crate::zab::sync_plan::{LearnerSyncPlan, plan, plan_for_zookeeper};
 use crate::zab::{QuorumLinkId, ServerId, ZabOutput, ZabRole};
 
 /// The reason for disconnecting an observer when the concurrent sync limit is reached.
@@ -26,13 +26,18 @@ impl Leader {
     /// Starts syncing a learner that has acknowledged the epoch. Outstanding and new proposals are sent after the
     /// history. If the sync cannot start now, the learner is either disconnected or left for `resume_waiting`.
     pub(super) fn synchronize(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: QuorumLinkId) {
-        let Some(LearnerHandler {
-            id, observer, stage: LearnerHandlerStage::EpochAcked { last }, members_version, ..
+        let Some(&LearnerHandler {
+            id,
+            observer,
+            stage: LearnerHandlerStage::EpochAcked { last },
+            members_version,
+            runs_menagerie,
+            ..
         }) = self.learners.get(&link)
         else {
             return;
         };
-        let (id, observer, last, members_version) = (*id, *observer, *last, *members_version);
+        let runs_zookeeper = core.config.reports_member_software && !runs_menagerie;
         let established = self.is_established();
         let history_end = core.history_end(established);
         let plan = if last > history_end && core.log.contains(last) {
@@ -51,6 +56,8 @@ impl Leader {
             LearnerSyncPlan::Trunc { to: history_end }
         } else if core.forces_snapshots() && last <= core.log.delivered() {
             LearnerSyncPlan::Snap
+        } else if runs_zookeeper && core.may_prefer_snapshots() {
+            plan_for_zookeeper(&core.log, last, established)
         } else {
             plan(&core.log, last)
         };
@@ -73,7 +80,11 @@ impl Leader {
         if !self.may_start_sync(core, link, by_snapshot) {
             return self.disconnect_learner(core, link, TOO_MANY_SYNCS);
         }
-        let after = open_sync(core, (id, link), plan, last, history_end);
+        // ZooKeeper keeps its log after a SNAP, and at a restart replays the part after the packet's zxid. That zxid
+        // must therefore follow the learner's uncommitted transactions. A ZooKeeper leader also uses its epoch's start.
+        let hides_log = runs_zookeeper && established && last > core.log.delivered();
+        let snapshot_zxid = core.log.delivered().max(if hides_log { Zxid::new(self.epoch, 0) } else { Zxid::ZERO });
+        let after = open_sync(core, (id, link), plan, last, history_end, snapshot_zxid);
         self.begin_feed(core, link, after, by_snapshot);
     }
 
@@ -191,6 +202,7 @@ fn open_sync(
     plan: LearnerSyncPlan,
     last: Zxid,
     history_end: Zxid,
+    snapshot_zxid: Zxid,
 ) -> Zxid {
     tracing::info!(learner, link, ?plan, "syncing learner");
     match plan {
@@ -203,9 +215,8 @@ fn open_sync(
             to
         }
         LearnerSyncPlan::Snap => {
-            let zxid = core.log.delivered();
-            core.emit(ZabOutput::SendSnapshot { link, zxid });
-            zxid
+            core.emit(ZabOutput::SendSnapshot { link, zxid: snapshot_zxid });
+            core.log.delivered()
         }
     }
 }

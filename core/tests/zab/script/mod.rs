@@ -80,6 +80,7 @@ fn apply_input(peer: &mut ZabPeer, line: &str, last_seq: u64, out: &mut String) 
 /// - `force-snap`: `forceSnapshotSync` is enabled.
 /// - `disk-log`: the on-disk log can be read.
 /// - `digests`: members compare the digests of their trees.
+/// - `reports-software`: members say whether they run Menagerie.
 /// - `limits 1 2`: the maximum numbers of concurrent SNAP syncs and DIFF syncs.
 /// - `bytes 200 100`: the in-flight limit per learner and the disk backlog limit.
 /// - `oldest 1:3`: the zxid of the oldest snapshot.
@@ -89,7 +90,7 @@ fn parse_member(line: &str) -> ZabPeer {
     let id = tokens.number() as i64;
     let mut ensemble = String::new();
     let (mut epochs, mut log, mut limits, mut section) = (Vec::new(), Vec::new(), vec![10, 100], "");
-    let (mut bytes, mut compares_digests) = (Vec::new(), false);
+    let (mut bytes, mut compares_digests, mut reports_member_software) = (Vec::new(), false, false);
     let (mut oldest_snapshot, mut committed) = (Zxid::ZERO, Zxid::ZERO);
     let (mut reconfig_enabled, mut force_snapshot_sync, mut reads_history, mut history) = (false, false, false, "");
     while let Some(word) = tokens.try_next() {
@@ -98,6 +99,7 @@ fn parse_member(line: &str) -> ZabPeer {
             (_, "force-snap") => force_snapshot_sync = true,
             (_, "disk-log") => reads_history = true,
             (_, "digests") => compares_digests = true,
+            (_, "reports-software") => reports_member_software = true,
             (_, "data-lost" | "unconfirmed") => history = word,
             (_, "voters" | "observers" | "epochs" | "log") => section = word,
             (_, "limits") => (limits, section) = (Vec::new(), word),
@@ -119,6 +121,7 @@ fn parse_member(line: &str) -> ZabPeer {
         window_entries: WINDOW,
         reads_history,
         compares_digests,
+        reports_member_software,
         force_snapshot_sync,
         max_snapshot_syncs: limits[0],
         max_diff_syncs: limits[1],

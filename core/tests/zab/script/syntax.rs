@@ -180,7 +180,7 @@ fn request(tokens: &mut ZabScriptLineTokens<'_>) -> ForwardedRequest {
 
 /// Parses `3 1 1:5`: the server id, the accepted epoch and, optionally, the version of the learner's active
 /// configuration. `static-donor` after the version means that it lacks `reconfigEnabled` and offers its history.
-/// `disputes` means that its tree differs from the leader's.
+/// `disputes` means that its tree differs from the leader's, and `menagerie` that it does not run ZooKeeper.
 fn learner_info(tokens: &mut ZabScriptLineTokens<'_>) -> (LearnerInfo, Zxid) {
     let (server_id, zxid) = (tokens.id(), tokens.epoch());
     let config_version = tokens.try_next().map_or(0, |version| self::zxid(version).0);
@@ -188,6 +188,7 @@ fn learner_info(tokens: &mut ZabScriptLineTokens<'_>) -> (LearnerInfo, Zxid) {
         Some("static") => version_flags::IGNORES_RECONFIG,
         Some("static-donor") => version_flags::IGNORES_RECONFIG | version_flags::OFFERS_HISTORY,
         Some("disputes") => version_flags::DISPUTES_LEADER,
+        Some("menagerie") => version_flags::RUNS_MENAGERIE,
         _ => 0,
     };
     (LearnerInfo { server_id, protocol_version: PROTOCOL_VERSION | flags, config_version }, zxid)

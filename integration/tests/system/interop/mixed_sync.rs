@@ -162,13 +162,53 @@ async fn lagging_zookeeper_learner_syncs_from_the_on_disk_log() -> TestResult {
 /// elected a new leader, the old one must truncate that proposal.
 async fn check_trunc_sync(layout: &MixedEnsembleLayout) -> TestResult {
     let Some((pair, _permit)) = software_and_permit().await? else { return Ok(()) };
-    // A long `syncLimit` keeps the leader from stepping down while its followers are paused.
-    let mut ensemble = layout.start(layout.builder(&pair)?.set("syncLimit", "100"))?;
+    let mut ensemble = layout.start(with_long_timeouts(layout.builder(&pair)?))?;
     let old = ensemble.wait_for_leader()?;
-    let followers = ensemble.ids_except(old);
     let client = ensemble.connect_to(&[old]).await?;
     client.create("/node", "", CreateMode::Persistent).await?;
     write(&client, 10).await?;
+    kill_leader_with_uncommitted_proposal(&mut ensemble, old, &client)?;
+    // The new epoch must stay empty, or the leader would send a snapshot.
+    assert_eq!(restart_and_sync(&mut ensemble, old)?, LearnerSyncMode::Trunc, "{}", layout.name());
+    check_proposal_is_discarded(&mut ensemble, old).await
+}
+
+/// Regression test: a Menagerie leader sent TRUNC where a ZooKeeper leader sends SNAP. A ZooKeeper learner then kept an
+/// uncommitted transaction, because the zxid to truncate to was not in its log.
+#[tokio::test(flavor = "multi_thread")]
+async fn zookeeper_discards_an_uncommitted_proposal_that_follows_its_snapshot() -> TestResult {
+    let Some((pair, _permit)) = software_and_permit().await? else { return Ok(()) };
+    let mut ensemble = with_long_timeouts(pair.builder("oot")?).start()?;
+    let zookeeper = 3;
+    ensemble.member_mut(zookeeper).terminate()?;
+    ensemble.member(zookeeper).wipe()?;
+    let leader = ensemble.wait_until_all_serve()?;
+    let client = ensemble.connect_to(&[leader]).await?;
+    client.create("/node", "", CreateMode::Persistent).await?;
+    write(&client, 600).await?;
+    // Creating a session later would put a committed transaction in the ZooKeeper member's log.
+    let credentials = client.detach().await?;
+    assert_eq!(restart_and_sync(&mut ensemble, zookeeper)?, LearnerSyncMode::Snap);
+    ensemble.member_mut(leader).kill9()?;
+    assert_eq!(ensemble.wait_until_all_serve()?, zookeeper, "with equal histories, the higher id must win");
+    ensemble.rejoin(leader)?;
+    let client = client::builder(ensemble.connect_string_of(&[zookeeper])).resume(credentials).connect().await?;
+    kill_leader_with_uncommitted_proposal(&mut ensemble, zookeeper, &client)?;
+    write(&ensemble.connect_to(&[leader]).await?, 5).await?;
+    ensemble.rejoin(zookeeper)?;
+    check_proposal_is_discarded(&mut ensemble, zookeeper).await
+}
+
+/// Keeps a leader from stepping down while its followers are paused, and sessions from expiring while a member starts.
+/// An expiry would add a transaction, which changes the kind of sync.
+fn with_long_timeouts(builder: ProcessEnsembleBuilder) -> ProcessEnsembleBuilder {
+    builder.set("syncLimit", "100").set("minSessionTimeout", "600000").set("maxSessionTimeout", "600000")
+}
+
+/// Makes the leader `old` log the creation of `/uncommitted`, which no follower receives, and kills it. Returns once a
+/// member that runs the other software leads.
+fn kill_leader_with_uncommitted_proposal(ensemble: &mut ProcessEnsemble, old: i64, client: &Client) -> TestResult {
+    let followers = ensemble.ids_except(old);
     for id in &followers {
         ensemble.member(*id).pause()?;
     }
@@ -181,18 +221,15 @@ async fn check_trunc_sync(layout: &MixedEnsembleLayout) -> TestResult {
     }
     drop(lost);
     let new = ensemble.wait_until_all_serve()?;
-    assert_ne!(letter(ensemble.member(new)), letter(ensemble.member(old)), "{}", layout.name());
-    if letter(ensemble.member(new)) == 'o' {
-        // A Menagerie leader sends TRUNC and then the newer transactions. A ZooKeeper leader would send a snapshot once
-        // its epoch has a transaction.
-        let others = ensemble.connect_to(&followers).await?;
-        write(&others, 5).await?;
-    }
-    assert_eq!(restart_and_sync(&mut ensemble, old)?, LearnerSyncMode::Trunc, "{}", layout.name());
-    let via_member = ensemble.connect_to(&[old]).await?;
+    assert_ne!(letter(ensemble.member(new)), letter(ensemble.member(old)));
+    Ok(())
+}
+
+async fn check_proposal_is_discarded(ensemble: &mut ProcessEnsemble, id: i64) -> TestResult {
+    let via_member = ensemble.connect_to(&[id]).await?;
     via_member.sync("/").await?;
-    assert_eq!(via_member.exists("/uncommitted").await?, None, "{}", layout.name());
-    write_and_compare_digests(&mut ensemble, &via_member).await
+    assert_eq!(via_member.exists("/uncommitted").await?, None, "{}", ensemble.log_tails());
+    write_and_compare_digests(ensemble, &via_member).await
 }
 
 /// Finds both servers, and waits for a permit to run an ensemble. Returns `None` if ZooKeeper is not installed.
