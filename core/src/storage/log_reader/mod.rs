@@ -11,6 +11,7 @@ mod torn;
 use std::borrow::Cow;
 use std::fmt;
 use std::io::{self, BufReader, Read};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -26,6 +27,7 @@ use crate::wire::txn::{Txn, TxnRecord};
 use crate::wire::{ErrorCode, Zxid};
 
 const READ_BUFFER_BYTES: usize = 256 << 10;
+const WRONG_CHECKSUM: &str = "the checksum is wrong";
 
 /// Returns the log in `dir` that a truncation after `to` must cut, and the logs that it must remove, newest first.
 ///
@@ -169,6 +171,13 @@ pub enum LogFileEndState {
     NoHeader,
 }
 
+impl LogFileEndState {
+    /// Returns whether the torn record has its length and its end marker. ZooKeeper treats such a record as corrupt.
+    pub fn has_wrong_checksum(&self) -> bool {
+        matches!(self, LogFileEndState::Torn { reason: WRONG_CHECKSUM, .. })
+    }
+}
+
 /// A reader for one transaction log file.
 ///
 /// If the file is still being written, the reader may or may not see the records that are appended meanwhile. Records
@@ -185,6 +194,8 @@ pub struct LogReader {
     end: Option<LogFileEndState>,
     /// A second reader at an earlier position in the same file, used to compare duplicate records with their originals.
     originals: Option<Box<LogReader>>,
+    /// The zxids that belong in the preceding log. Empty until a record with a zxid before this file has been found.
+    preceding: Range<Zxid>,
 }
 
 /// The reason why a record is invalid. Whether it is a torn tail also depends on the data that follows it.
@@ -235,6 +246,7 @@ impl LogReader {
             max_entry,
             end: None,
             originals: None,
+            preceding: Zxid::ZERO..Zxid::ZERO,
         };
         reader.read_header()?;
         Ok(reader)
@@ -246,7 +258,7 @@ impl LogReader {
     /// # Errors
     /// Returns [`Error::Corrupt`] for invalid data other than a torn tail, or [`Error::Io`].
     pub fn next_entry(&mut self) -> Result<Option<LogFileTxn>, Error> {
-        let entry = self.next_checked(|record| (!record.checksum_ok).then_some("the checksum is wrong"))?;
+        let entry = self.next_checked(|record| (!record.checksum_ok).then_some(WRONG_CHECKSUM))?;
         Ok(entry.map(|(entry, _)| entry))
     }
 
@@ -366,9 +378,14 @@ impl LogReader {
         Ok(None)
     }
 
-    /// Returns whether an identical record occurs earlier in the file. A ZooKeeper 3.8.0 follower may log the
-    /// transactions of a sync twice.
+    /// Returns whether `record` was logged before. A ZooKeeper 3.8.0 follower may log the transactions of a sync twice.
+    ///
+    /// If the log was rolled during the first copy, the original is in the preceding log, which may have been purged.
+    /// An intact record that belongs in that log is therefore not compared.
     fn is_duplicate(&mut self, record: &RawLogRecord) -> Result<bool, Error> {
+        if self.preceding.contains(&record.zxid) {
+            return Ok(record.checksum_ok);
+        }
         let mut originals = match self.originals.take() {
             Some(originals) if originals.last < record.zxid => originals,
             _ => Box::new(LogReader::open(&self.disk, &self.path, self.max_entry)?),
@@ -379,6 +396,13 @@ impl LogReader {
                 Err(LogRecordReadError::Io(source)) => return Err(Error::io("read", &self.path)(source)),
                 Err(LogRecordReadError::Invalid(_)) => break,
             };
+            if original.offset == FILE_HEADER_BYTES as u64 && original.zxid > record.zxid {
+                // A log that starts between these two zxids may be newer than this one, and recovery would miss it.
+                let logs = log_files(self.disk.as_ref(), self.path.parent().unwrap_or(&self.path))?;
+                let start = logs.into_iter().map(|(first, _)| first).rfind(|first| *first < original.zxid);
+                self.preceding = start.unwrap_or(Zxid::ZERO)..original.zxid;
+                return Ok(record.checksum_ok && self.preceding.contains(&record.zxid));
+            }
             if original.zxid >= record.zxid {
                 self.originals = Some(originals);
                 return Ok(original.bytes == record.bytes);

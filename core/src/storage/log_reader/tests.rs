@@ -192,6 +192,22 @@ fn transactions_that_are_logged_twice_are_read_once() {
     assert!(with(&[5, 4]).unwrap_err().is_corruption(), "an out-of-order transaction is not a duplicate");
 }
 
+/// Regression test: the log was reported as corrupt if ZooKeeper had rolled it during the first copy of the
+/// transactions that it logged twice.
+#[test]
+fn repeats_of_transactions_in_an_earlier_log_are_skipped() {
+    let (mem, _) = directory(&[&[6, 4, 5, 6, 7]]);
+    let mut bytes = mem.contents(Path::new("/log/log.6")).unwrap();
+    assert_eq!(read(&bytes).unwrap(), (vec![6, 7], LogFileEndState::Clean));
+    let inside_second_record = file().1[1] + 60;
+    bytes[inside_second_record] ^= 1;
+    assert!(read(&bytes).unwrap_err().is_corruption(), "a damaged record may not be a repeat");
+    // After a second roll, the newest log sorts before this one, so skipping the repeat would hide transaction 8.
+    let (_, disk) = directory(&[&[1, 2, 3, 4, 5], &[6, 7, 4], &[5, 6, 7, 8]]);
+    let mut reader = LogReader::open(&disk, Path::new("/log/log.6"), LIMIT).unwrap();
+    assert!(reader.find_end_offset(Zxid(8)).unwrap_err().is_corruption());
+}
+
 #[test]
 fn invalid_transaction_with_a_valid_checksum_is_corruption() {
     let mut unknown = entry(4, 1).to_vec();
