@@ -17,6 +17,7 @@ use super::disk::{Disk, remove_durably, sync_dir};
 use super::epoch_files::EpochFile;
 use super::error::Error;
 use super::file_names::{install_files, list_file_names, log_files, snapshot_files, snapshot_name};
+use super::member_markers::MemberMarkerFileKind;
 use super::{commit_marker, install};
 use crate::wire::Zxid;
 
@@ -111,6 +112,7 @@ pub fn finish_restore(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Resul
     }
     remove_durably(disk, &dir, &aside_name)?;
     forget_history(disk, snap_dir)?;
+    MemberMarkerFileKind::UnconfirmedCopy.set(disk, snap_dir, false)?;
     let (epoch, accepted) = (pending.zxid.epoch(), EpochFile::accepted(snap_dir));
     // `acceptedEpoch` must never decrease.
     accepted.write(disk, accepted.read_or_zero(disk)?.max(epoch))?;

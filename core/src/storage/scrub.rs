@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::aside::move_aside_in_order;
-use super::disk::exists;
+use super::disk::{exists, sync_dir};
 use super::file_names::{log_files, snapshot_files};
 use super::snapshot::{SnapshotCompression, SnapshotVerifier};
 use super::watermarks::DurableZxidWatermarks;
@@ -154,7 +154,7 @@ impl ScrubDirectories {
 
     /// Copies the readable part of a damaged snapshot into the subdirectory `name`, and returns that subdirectory. Call
     /// this before a new snapshot with the same name overwrites the file. Moving the file instead could leave a crashed
-    /// server without any snapshot.
+    /// server without any snapshot. If the subdirectory already has a file with that name, it is kept instead.
     ///
     /// # Errors
     /// Returns [`Error::Io`] if the copy cannot be written.
@@ -162,6 +162,9 @@ impl ScrubDirectories {
         let dir = self.snap_dir.join(name);
         self.disk.create_dir_all(&dir).map_err(Error::io("create", &dir))?;
         let path = dir.join(file.path.file_name().unwrap_or_default());
+        if exists(self.disk.as_ref(), &path)? {
+            return Ok(dir);
+        }
         let mut copy = self.disk.create(&path).map_err(Error::io("create", &path))?;
         let mut buffer = vec![0; COPY_BUFFER_BYTES];
         if let Ok(mut original) = self.disk.read_from(&file.path, 0) {
@@ -170,6 +173,7 @@ impl ScrubDirectories {
             }
         }
         copy.sync_data().map_err(Error::io("sync", &path))?;
+        sync_dir(self.disk.as_ref(), &dir)?;
         Ok(dir)
     }
 
@@ -280,6 +284,19 @@ mod tests {
         write_snapshot(disk, DURABLE[1]);
         let fresh = files.scrub_replacement(Zxid(i64::MAX), None, &mut pacer).unwrap().unwrap();
         files.retire(&damage, DURABLE[1], &fresh, "damaged").unwrap()
+    }
+
+    /// Regression test: the copy of a damaged snapshot could be lost in a crash, or overwritten by the next repair.
+    #[test]
+    fn copy_of_a_damaged_snapshot_is_durable_and_never_overwritten() {
+        let (disk, files) = fixture();
+        let file = snapshot_files(&disk, &files.snap_dir).unwrap().remove(0);
+        for bytes in [b"one", b"two"] {
+            disk.insert_file(&file.path, bytes);
+            let copy = files.copy_aside(&file, "damaged").unwrap().join(NEEDED[0]);
+            disk.crash(|_| 0);
+            assert_eq!(disk.contents(&copy).unwrap(), b"one");
+        }
     }
 
     /// Regression test: the scrub passed such a snapshot, although recovery rejects it.

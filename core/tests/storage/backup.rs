@@ -124,6 +124,17 @@ fn repeated_restore_keeps_the_files_that_were_moved_aside() {
     assert_eq!(disk.contents(&logs.join("before-restore.3.2/log.4")).unwrap(), b"two");
 }
 
+/// Regression test: the restored tree still counted as an unconfirmed copy of a leader's tree.
+#[test]
+fn restore_removes_the_marker_of_an_unconfirmed_copy() {
+    let ((disk, [snapshots, logs]), marker) = (disk(), storage::MemberMarkerFileKind::UnconfirmedCopy);
+    marker.set(&disk, snapshots, true).unwrap();
+    storage::commit_restore(&disk, snapshots, &backup(3)).unwrap();
+    storage::finish_restore(&disk, snapshots, logs).unwrap();
+    disk.crash(|_| 0);
+    assert!(!marker.exists(&disk, snapshots).unwrap());
+}
+
 /// Regression test: a second restore of one backup added its old files to the directory of the first restore, unless a
 /// name was taken. Recovery from that directory then saw only one of the two histories.
 #[test]

@@ -103,10 +103,14 @@ impl Disk for RealDisk {
         let mut names = Vec::new();
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
+            let is_dir = match entry.file_type() {
+                // Some file systems need a `stat` for the type, which fails if the file was removed meanwhile. Callers
+                // would take this error for a missing directory.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                file_type => file_type?.is_dir(),
+            };
             // Skip names that are not UTF-8; the server never creates such files.
-            if !entry.file_type()?.is_dir()
-                && let Ok(name) = entry.file_name().into_string()
-            {
+            if !is_dir && let Ok(name) = entry.file_name().into_string() {
                 names.push(name);
             }
         }
