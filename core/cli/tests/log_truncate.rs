@@ -237,6 +237,24 @@ fn truncate_without_logs_suggests_the_log_directory() {
     run_ok(truncate(home.path(), args).arg(&snapshots).arg("--snapshots").arg(&snapshots));
 }
 
+/// Regression test: the tool reported success although the server would refuse to start, because its log had lost the
+/// transactions after the zxid.
+#[test]
+fn truncate_refuses_if_the_later_transactions_are_lost() {
+    let home = offline_files::prepare();
+    let logs = home.path().join("whole");
+    storage::commit_marker::write(&RealDisk, &logs, Zxid(0x50)).unwrap();
+    assert_fails(truncate(home.path(), "--to 0x4e").arg(&logs), 3, "menagerie accept-loss");
+}
+
+/// Regression test: the tool did not say that it removes intact transactions between a damaged record and the zxid.
+#[test]
+fn truncate_warns_if_it_cuts_the_log_at_earlier_damage() {
+    let home = offline_files::prepare();
+    let output = run_ok(truncate(home.path(), "--to 0x26 --dry-run").arg(home.path().join("flipped")));
+    assert!(stderr(&output).contains("log.1 is damaged at byte 1902"), "{output:?}");
+}
+
 /// Regression test: `--replay` did not mention wrong digests if a later one matched, for example because a corrupted
 /// value was overwritten.
 #[test]

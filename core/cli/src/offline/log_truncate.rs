@@ -11,7 +11,7 @@ use menagerie_core::storage::snapshot::SnapshotReader;
 use menagerie_core::storage::{
     DirLock, Disk, Error, LogIterator, LogReader, RealDisk, SnapshotFile, WATERMARKS_FILE, base_snapshot,
     check_file_locations, check_no_pending_snapshot, commit_marker, forget_history, lock, log_files, logs_to_truncate,
-    snapshot_files, zxids_required_for_replay,
+    min_last_zxid, snapshot_files, zxids_required_for_replay,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::txn::DIGEST_VERSION;
@@ -57,6 +57,7 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOption
     let plan = plan(tool, options, &log_dir, &snap_dir)?;
     tool.progress.finish_and_clear();
     if plan.snapshots.is_empty() && plan.logs.is_empty() && plan.cut.is_none() {
+        check_no_later_loss(&snap_dir, options.to)?;
         writeln!(tool.out, "nothing to truncate after {} in {}", options.to, log_dir.display())?;
         return Ok(true);
     }
@@ -86,6 +87,15 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOption
         writeln!(tool.out, "the last transaction is now {}", options.to)?;
     }
     Ok(true)
+}
+
+/// Fails if the server had logged transactions after `to`. The files no longer have them, so it would report a loss.
+fn check_no_later_loss(snap_dir: &Path, to: Zxid) -> Result<(), OfflineToolError> {
+    let Some(end) = min_last_zxid(&RealDisk, snap_dir)?.filter(|end| *end > to) else { return Ok(()) };
+    Err(OfflineToolError::Refused(format!(
+        "the files already end at {to}, but the server had logged transactions up to {end}\n  hint: start the server, \
+         so that it records the loss. If no other member can repair it, run `menagerie accept-loss`"
+    )))
 }
 
 fn lock_directories(log_dir: &Path, snap_dir: &Path) -> Result<Vec<DirLock>, OfflineToolError> {
@@ -258,7 +268,10 @@ fn truncation_offset(
         Err(error) if error.exceeds_limit() && is_snapshot && max_buffer < file_bytes => {
             truncation_offset(tool, path, to, is_snapshot, file_bytes)
         }
-        Err(error) if error.is_corruption() && is_snapshot => Ok((reader.offset(), false)),
+        Err(error) if error.is_corruption() && is_snapshot => {
+            note!("warning: {error}\n  the truncation starts there, so only the snapshot keeps the changes up to {to}");
+            Ok((reader.offset(), false))
+        }
         end => end,
     }
 }

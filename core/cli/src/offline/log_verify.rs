@@ -136,7 +136,7 @@ fn verify_directory(
         tool.start_progress(path);
         let mut findings = verify_file(tool, path, previous, options.limits.max_buffer, &mut history)?;
         if findings.is_empty && !is_last {
-            findings.add_problem(0, "the file is empty, but is not the last log file", history.last);
+            findings.add_problem(0, "the file is empty, but is not the last log file", history.last.take());
         }
         if let Some((offset, reason)) = findings.torn.filter(|_| is_whole)
             && let Some(next) = files.get(index + 1).and_then(|path| source::first_zxid(path)).map(|it| Zxid(it as i64))
@@ -233,7 +233,8 @@ fn verify_file(
         Ok(reader) => reader,
         Err(Error::Corrupt { offset, reason: description, .. }) => {
             history.is_at_start = false;
-            findings.add_problem(offset, description, history.last);
+            // Taking `history.last` keeps the next file from being reported for this file's transactions.
+            findings.add_problem(offset, description, history.last.take());
             return Ok(findings);
         }
         Err(error) => return Err(error.into()),
@@ -423,6 +424,17 @@ mod tests {
             disk.remove(&log_path(file)).unwrap();
             let (is_intact, output) = verify(&disk, DIR);
             assert!(!is_intact && output.matches("DAMAGED").count() == 1, "without {file:?}:\n{output}");
+        }
+    }
+
+    /// Regression test: the intact file after an unreadable or empty one was reported as damaged too.
+    #[test]
+    fn file_without_a_valid_header_is_the_only_damaged_file() {
+        for contents in [&b"not a transaction log"[..], b""] {
+            let disk = data_directory();
+            disk.insert_file(&log_path(FILES[4]), contents);
+            let (is_intact, output) = verify(&disk, DIR);
+            assert!(!is_intact && output.matches("DAMAGED").count() == 1, "{output}");
         }
     }
 

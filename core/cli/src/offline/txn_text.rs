@@ -44,7 +44,7 @@ pub(super) fn kind(txn: &Txn) -> &'static str {
     }
 }
 
-/// Returns whether the transaction refers to the znode `top` or one of its descendants.
+/// Returns whether the transaction changes the znode `top` or one of its descendants.
 pub(super) fn touches_subtree(txn: &Txn, top: &str) -> bool {
     let is_at = |path: &str| is_at_or_below(path, top);
     match txn {
@@ -53,13 +53,12 @@ pub(super) fn touches_subtree(txn: &Txn, top: &str) -> bool {
         | Txn::DeleteContainer { path }
         | Txn::SetData { path, .. }
         | Txn::Reconfig { path, .. }
-        | Txn::SetAcl { path, .. }
-        | Txn::Check { path, .. } => is_at(path),
+        | Txn::SetAcl { path, .. } => is_at(path),
         // ZooKeeper logs the operations that precede the error in a failed multi, although none of them is applied.
         Txn::Multi(txns) if txns.iter().any(|txn| matches!(txn, Txn::Error { .. })) => false,
         Txn::Multi(txns) => txns.iter().any(|txn| touches_subtree(txn, top)),
         Txn::CloseSession { paths } => paths.iter().flatten().any(|path| is_at(path)),
-        Txn::CreateSession { .. } | Txn::Error { .. } => false,
+        Txn::Check { .. } | Txn::CreateSession { .. } | Txn::Error { .. } => false,
     }
 }
 
@@ -122,6 +121,9 @@ mod tests {
         assert!(touches_subtree(&Txn::Multi(vec![delete("/b"), delete("/a/b")]), "/a"));
         // Regression test: ZooKeeper logs the first operations of a failed multi, which were listed as changes.
         assert!(!touches_subtree(&Txn::Multi(vec![delete("/a/b"), Txn::Error { err: -101 }]), "/a"));
+        // Regression test: a multi that only checked the znode's version was listed as a change to it.
+        let check = Txn::Check { path: "/a".to_owned(), version: 0 };
+        assert!(!touches_subtree(&Txn::Multi(vec![check, delete("/b")]), "/a"));
         assert!(touches_subtree(&Txn::CloseSession { paths: Some(vec!["/a".into()]) }, "/a"));
         assert!(!touches_subtree(&Txn::CloseSession { paths: None }, "/a"));
     }
