@@ -2,6 +2,7 @@
 //! only answers four-letter words.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::io::{Read, Write};
@@ -9,10 +10,12 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use menagerie_core::state::tree::DataTree;
+use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::RealDisk;
+use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::wire::txn::{CreateTxn, Txn};
 use menagerie_core::wire::{Acl, Perms, Zxid};
 use rustix::process::Signal;
@@ -21,7 +24,7 @@ use tempfile::TempDir;
 use crate::program::{
     menagerie, menagerie_with, read_until, run_with_code, send_signal, stderr, stderr_lines, stdout, write_config,
 };
-use crate::txn_fixture::{apply, create_txn, write_snapshot};
+use crate::txn_fixture::{apply, create_txn, write_log, write_snapshot};
 
 /// Changes a stub member's response. The arguments are the member's id and the response of a healthy Menagerie member.
 /// Only the response to `hash` is empty.
@@ -149,6 +152,36 @@ fn signal_during_a_step_prints_rollback_instructions() {
         assert!(stderr[0].contains("server.1 was being stopped; wait until the stop command has ended"), "{stderr:?}");
         assert_eq!(stderr[1..], ["To roll back to Menagerie on the same files, run:", "  systemctl start menagerie"]);
     }
+}
+
+/// Regression test: a signal during the check of a member that was replaced earlier printed rollback instructions, and
+/// said that the member was being started.
+#[test]
+fn signal_during_the_check_of_a_replaced_member_advises_no_rollback() {
+    let ensemble = StubEnsemble::start("", HEALTHY);
+    let mut migrate = migrate_command(&ensemble.file);
+    let mut migrate = migrate.arg("--apply").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    // The check has begun once the first line is printed. It never ends, because the stubs report no digests.
+    migrate.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    send_signal(&migrate, Signal::INT);
+    let output = migrate.wait_with_output().unwrap();
+    assert!(output.status.code() == Some(130) && stderr(&output).contains("no step was in progress"), "{output:?}");
+}
+
+/// Regression test: `--apply` did not warn about znodes whose ACLs are missing from the member's files.
+#[test]
+fn apply_warns_about_missing_acls() {
+    let (ensemble, mut tree) = (StubEnsemble::start("", AS_ZOOKEEPER), DataTree::new());
+    apply(&mut tree, Zxid(1), &Txn::Create(false, create_txn("/a")));
+    // The snapshot's ACL table is taken first, so it lacks an ACL that is set later.
+    let cursor = SnapshotCursor::new(&tree);
+    let acl = vec![Acl::new(Perms::READ, "ip", "127.0.0.1")];
+    apply(&mut tree, Zxid(2), &Txn::SetAcl { path: "/a".to_owned(), acl, version: 1 });
+    let (dir, options) =
+        (ensemble.path("data/version-2"), SnapshotWriteOptions { digest: false, ..Default::default() });
+    snapshot::write(&RealDisk, &dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+    let options = ["--apply", "--without-digests", "--stop-apache", "false"];
+    ensemble.assert_reports(&options, 1, "lack the ACLs of 1 znode");
 }
 
 /// Regression test: a very large `--timeout` overflowed the deadline, so `--apply` panicked when it began to wait for
@@ -668,6 +701,41 @@ fn wait_for_a_common_digest_is_reported_once() {
     let ensemble = StubEnsemble::start("", |id, text| if text.is_empty() { format!("{id}00: 7\n") } else { text });
     let output = ensemble.assert_reports(&["--apply", "--timeout", "1"], 1, "  waiting   for a common digest");
     assert_eq!(output.matches("  waiting   for a common digest").count(), 1, "{output}");
+}
+
+/// Regression test: `--back` accepted logs that Menagerie can start from, but that fail ZooKeeper's checksum test.
+#[test]
+fn rollback_reports_a_log_that_zookeeper_cannot_read() {
+    for (zeroed, expected) in [(60..70, "log.1 is damaged"), (2560..3072, "log.1 ends with a torn write")] {
+        let (ensemble, mut tree) = (StubEnsemble::start("", HEALTHY), DataTree::new());
+        let dir = ensemble.path("data/version-2");
+        let set = |zxid| (zxid, Txn::SetData { path: "/".to_owned(), data: Some(vec![1; 2000].into()), version: 1 });
+        write_log(Arc::new(RealDisk), &dir, [set(1), set(2)]);
+        write_log(Arc::new(RealDisk), &dir, [set(3)]);
+        apply(&mut tree, Zxid(2), &set(2).1);
+        write_snapshot(&RealDisk, &dir, &tree);
+        ensemble.assert_passes(&["--back", "--without-digests"]);
+        let mut bytes = fs::read(dir.join("log.1")).unwrap();
+        bytes[zeroed].fill(0);
+        fs::write(dir.join("log.1"), bytes).unwrap();
+        ensemble.assert_reports(&["--back", "--without-digests"], 1, expected);
+    }
+}
+
+/// Regression test: `--back --apply` started ZooKeeper on a member that had stopped during a sync.
+#[test]
+fn rollback_reports_an_epoch_file_that_is_behind_the_data() {
+    for (epoch, expected) in [(1, "had not finished syncing"), (-1, "had not finished syncing"), (2, "`false` failed")]
+    {
+        let (ensemble, mut tree) = (StubEnsemble::start("", HEALTHY), DataTree::new());
+        apply(&mut tree, Zxid::new(2, 1), &Txn::Create(false, create_txn("/a")));
+        write_snapshot(&RealDisk, &ensemble.path("data/version-2"), &tree);
+        let stop = format!("touch stopped.1; echo {epoch} >data/version-2/currentEpoch");
+        let mut migrate = migrate_command(&ensemble.file);
+        migrate.current_dir(ensemble.home.path()).args(["--apply", "--back", "--without-digests"]);
+        let output = migrate.args(["--stop-menagerie", &stop, "--start-apache", "false"]).output().unwrap();
+        assert!(stderr(&output).contains(expected), "{epoch}: {output:?}");
+    }
 }
 
 /// Regression test: if the stop command left a log without a header, `--back --apply` failed with no hint at the cause.

@@ -186,7 +186,8 @@ impl MemberMigrationRunner<'_> {
     async fn verify_replaced(mut self, interrupts: &mut InterruptListener) -> Result<(), EnsembleMigrationError> {
         self.reporter.verification_started(self.step.id, self.goal);
         let healthy = self.wait_until_healthy("the check began");
-        let result = interrupts.run_until_interrupted(healthy).await.map_err(|ended| self.to_error(ended, true))?;
+        let checked = between_steps(interrupts, healthy).await?;
+        let result = checked.map_err(|reason| self.to_error(MigrateCommandStepError::Failed(reason), true))?;
         self.reporter.step_succeeded(&self.step, &result);
         Ok(())
     }
@@ -251,8 +252,13 @@ impl MemberMigrationRunner<'_> {
         self.reporter.action(self.step.id, "check", &description);
         let is_rollback = self.goal == ServerImplementation::Apache;
         let check = move || {
-            files::check(&local)?;
-            if is_rollback { files::check_log_header(&local) } else { Ok(()) }
+            let recovered = files::check(&local)?;
+            if is_rollback {
+                files::check_log_header(&local)?;
+                files::check_logs_for_zookeeper(&local, &recovered)?;
+                files::check_current_epoch(&local, recovered.last_zxid)?;
+            }
+            Ok(())
         };
         let checked = spawn_blocking(check).await.unwrap_or_else(|panic| Err(panic.to_string()));
         checked.map_err(|reason| format!("the member is stopped and was not restarted: {reason}"))
@@ -346,6 +352,6 @@ struct PostRestartHealthCheckState {
     target: Option<Zxid>,
     /// The member's digest mismatch count at the previous check.
     mismatches: Option<u64>,
-    /// Whether the `waiting` line for a common digest has been printed.
+    /// Whether it has been reported that no zxid has a digest on both this member and another one yet.
     is_digest_wait_reported: bool,
 }

@@ -48,10 +48,11 @@ const JAAS_FILE_KEY: &str = "java.security.auth.login.config";
 
 const WHITELIST_SETTING: &str = "4lw.commands.whitelist=srvr,mntr,conf,hash";
 
-/// The remedy for a member whose tree has diverged. The conditions in the text matter: an empty member that votes, or
-/// that is needed for a quorum, could elect a leader that lacks acknowledged writes.
-const RESYNC_REMEDY: &str = "make sure the other members form a quorum without it, stop it, move version-2 aside \
-    in both its dataDir and its dataLogDir, and start it with db.autocreate=false; it then syncs from the leader";
+/// The remedy for trees that differ. The conditions in the text matter: an empty member that votes, or that is needed
+/// for a quorum, could elect a leader that lacks acknowledged writes.
+const RESYNC_REMEDY: &str = "compare `hash` on all members to find the one that diverged, which may be the leader. \
+    Then make sure the others form a quorum without it, stop it, move version-2 aside in both its dataDir and its \
+    dataLogDir, and start it with db.autocreate=false; it then syncs from the others";
 
 /// Returns all findings for migrating the ensemble to `goal`, most severe first.
 pub(super) fn find(survey: &EnsembleSurvey, goal: ServerImplementation) -> Vec<MigrationFinding> {
@@ -63,6 +64,7 @@ pub(super) fn find(survey: &EnsembleSurvey, goal: ServerImplementation) -> Vec<M
         list.check_reconfig_enabled(survey, goal);
         list.check_fault_tolerance(survey, goal);
         list.check_leader(survey);
+        list.check_leader_serves(survey, goal);
         list.check_digests(survey);
     }
     for (id, local) in &survey.local {
@@ -185,21 +187,25 @@ impl MigrationFindingCollector {
         self.0.push(MigrationFinding::warning(member, description, remedy));
     }
 
-    /// Warns about each member that cannot be replaced without an outage, even if all others are healthy.
+    /// Warns about each member that cannot be replaced or restarted without an outage, even if all others are healthy.
     fn check_fault_tolerance(&mut self, survey: &EnsembleSurvey, goal: ServerImplementation) {
         let quorums = QuorumVerifier::of(&survey.ensemble);
         let voters = quorums.voters();
-        for (id, member) in survey.members.iter().filter(|(id, _)| voters.contains(id)) {
-            if member.implementation() != Some(goal) && !survey.is_quorum(|other| other != *id) {
+        let is_needed = |id: &i64| voters.contains(id) && !survey.is_quorum(|other| other != *id);
+        for (id, member) in survey.members.iter().filter(|(id, _)| is_needed(id)) {
+            if member.implementation() != Some(goal) {
                 let remedy = "add voters or change the weights, or run its step by hand during a planned outage";
                 self.add_warning(Some(*id), "every quorum needs this member, so --apply will not replace it", remedy);
+            } else if goal == ServerImplementation::Menagerie {
+                let description = "every quorum needs this member, so the ensemble is unavailable while it restarts";
+                self.add_warning(Some(*id), description, "add voters or change the weights");
             }
         }
     }
 
     fn check_inputs(&mut self, survey: &EnsembleSurvey) {
         for problem in &survey.invalid_files {
-            self.add_blocker(None, problem, "fix the reported problem");
+            self.add_blocker(None, problem, "fix the reported problem in the file; this check does not read JVMFLAGS");
         }
         for (address, state) in &survey.unidentified {
             let (description, remedy) = describe_unidentified(survey, address, state);
@@ -377,12 +383,22 @@ impl MigrationFindingCollector {
         }
     }
 
+    /// Reports `leaderServes=no` if a ZooKeeper member may lead. Such a leader appears not to be serving.
+    fn check_leader_serves(&mut self, survey: &EnsembleSurvey, goal: ServerImplementation) {
+        let has_zookeeper = survey.members.values().any(|it| it.implementation() == Some(ServerImplementation::Apache));
+        if goal == ServerImplementation::Apache || (has_zookeeper && survey.leader().is_none()) {
+            for (id, _) in survey.local.iter().filter(|(_, local)| !local.config.quorum.leader_serves) {
+                let description = "has leaderServes=no, with which a ZooKeeper leader does not report its state";
+                let remedy = "remove the setting from every member and restart them one by one, the leader last";
+                self.add_blocker(Some(*id), description, remedy);
+            }
+        }
+    }
+
     fn check_digests(&mut self, survey: &EnsembleSurvey) {
         for (left, right, zxid) in digests::disagreements(survey) {
             let description = format!("server.{left} and server.{right} had different trees at 0x{zxid:x}");
-            let remedy =
-                format!("compare with `hash` on a third member to find the one that diverged; then {RESYNC_REMEDY}");
-            self.add_blocker(None, description, remedy);
+            self.add_blocker(None, description, RESYNC_REMEDY);
         }
     }
 

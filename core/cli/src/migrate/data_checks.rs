@@ -34,9 +34,9 @@ pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
         match files::recover(&local.config) {
             Ok((recovered, loss)) => {
                 findings.extend(loss.map(|reason| unrecoverable_finding(*id, &reason)));
+                findings.extend(missing_acls_finding(*id, recovered.report.missing_acls));
                 if !std::mem::replace(&mut is_tree_checked, true) {
                     findings.extend(schemes(&local.config, &recovered.tree));
-                    findings.extend(missing_acls_finding(*id, recovered.report.missing_acls));
                     findings.extend(data_settings::find(*id, &local.config, &recovered.tree));
                 }
             }
@@ -51,10 +51,15 @@ pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
 /// needs, as [`find`] does. For a rollback, checks for data that ZooKeeper would treat differently.
 pub(super) fn find_in_files(id: i64, config: &ServerConfig, goal: ServerImplementation) -> Vec<MigrationFinding> {
     match files::check(config) {
-        Ok(RecoveredData { tree, .. }) if goal == ServerImplementation::Menagerie => {
-            [schemes(config, &tree), data_settings::find(id, config, &tree)].concat()
+        Ok(RecoveredData { tree, report, .. }) if goal == ServerImplementation::Menagerie => {
+            let missing_acls = Vec::from_iter(missing_acls_finding(id, report.missing_acls));
+            [missing_acls, schemes(config, &tree), data_settings::find(id, config, &tree)].concat()
         }
-        Ok(recovered) => data_settings::find_for_rollback(id, config, &recovered),
+        Ok(recovered) => {
+            let unreadable = files::check_logs_for_zookeeper(config, &recovered).err();
+            let blocker = unreadable.map(|reason| unrecoverable_finding(id, &reason));
+            blocker.into_iter().chain(data_settings::find_for_rollback(id, config, &recovered)).collect()
+        }
         Err(reason) => vec![unrecoverable_finding(id, &reason)],
     }
 }

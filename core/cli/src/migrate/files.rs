@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use menagerie_core::server::{ServerConfig, ServerError};
 use menagerie_core::storage::{
-    Disk, Error, LogFileEndState, LogReader, RealDisk, RecoveredData, StorageRecoveryOptions,
-    check_no_pending_snapshot, log_files, min_last_zxid, recover_read_only,
+    Disk, EpochFile, Error, LogFileEndState, LogReader, RealDisk, RecoveredData, StorageRecoveryOptions,
+    check_no_pending_snapshot, is_loss_recorded, log_files, min_last_zxid, recover_read_only,
 };
 use menagerie_core::wire::Zxid;
 
@@ -44,6 +44,55 @@ pub(super) fn recover(config: &ServerConfig) -> Result<(RecoveredData, Option<St
 pub(super) fn check(config: &ServerConfig) -> Result<RecoveredData, String> {
     let (recovered, loss) = recover(config)?;
     loss.map_or(Ok(recovered), Err)
+}
+
+/// Checks that ZooKeeper can read the logs that it replays after the snapshot of `recovered`. Unlike Menagerie, it also
+/// reads the log that ends at the snapshot, and fails at a torn record with a wrong checksum (`FileTxnIterator`).
+///
+/// # Errors
+/// Describes the first log that would keep ZooKeeper from starting.
+pub(super) fn check_logs_for_zookeeper(config: &ServerConfig, recovered: &RecoveredData) -> Result<(), String> {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let logs = log_files(disk.as_ref(), &config.data_log_dir.join("version-2")).map_err(|error| error.to_string())?;
+    let snapshot = recovered.report.snapshot.as_ref().map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
+    let start = logs.iter().rposition(|(first, _)| *first <= snapshot).unwrap_or(0);
+    for (_, path) in &logs[start..] {
+        let read = || {
+            let mut reader = LogReader::open(&disk, path, config.max_entry_bytes())?;
+            while reader.next_entry()?.is_some() {}
+            Ok::<_, Error>(reader.end().is_some_and(LogFileEndState::has_wrong_checksum))
+        };
+        let problem = match read() {
+            Ok(false) => continue,
+            Ok(true) => format!("{} ends with a torn write", path.display()),
+            Err(error) if error.is_corruption() => error.to_string(),
+            Err(error) => return Err(error.to_string()),
+        };
+        return Err(format!(
+            "{problem}, so ZooKeeper would not start. Write to the ensemble and then run `takesnapshot` on this \
+             member, so that the log is no longer needed"
+        ));
+    }
+    Ok(())
+}
+
+/// Checks that `currentEpoch` is not behind the data, which ends at `last`. ZooKeeper refuses to start otherwise
+/// (`QuorumPeer.loadDataBase`). The member must be stopped, because that state is normal during a sync.
+///
+/// # Errors
+/// Fails if the member was stopped before it finished a sync, or if its files cannot be read.
+pub(super) fn check_current_epoch(config: &ServerConfig, last: Zxid) -> Result<(), String> {
+    let dir = config.data_dir.join("version-2");
+    let current = EpochFile::current(&dir).read(&RealDisk).map_err(|error| error.to_string())?;
+    let has_loss = is_loss_recorded(&RealDisk, &dir).map_err(|error| error.to_string())?;
+    if current.map_or(has_loss, |epoch| epoch < last.epoch()) {
+        return Err(
+            "it had not finished syncing with its leader, so ZooKeeper would not start. Start Menagerie, wait \
+                    until it serves, and then run this command again"
+                .to_owned(),
+        );
+    }
+    Ok(())
 }
 
 /// Checks the header of the newest log, which ZooKeeper needs to start (ZOOKEEPER-2332). The member must be stopped,

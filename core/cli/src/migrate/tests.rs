@@ -424,6 +424,9 @@ fn member_that_every_quorum_needs_gets_a_warning() {
     survey.ensemble = format!("group.1=1:2:3\nweight.1=3\n{MEMBERS}").parse().unwrap();
     assert_eq!(warned(&survey, Menagerie), [1]);
     assert!(warned(&survey, Apache).is_empty(), "the member need not be replaced");
+    // Regression test: after the migration, the check did not warn that restarting this member causes an outage.
+    server_info_mut(&mut survey, 1).implementation = Menagerie;
+    assert_eq!(warned(&survey, Menagerie), [1]);
 }
 
 /// Regression test: an observer's weight was ignored, so `--apply` could stop a voter that ZooKeeper's quorum needs.
@@ -445,4 +448,26 @@ fn single_digest_mismatch_is_reported_in_the_singular() {
         MntrResponse::parse_mntr("zk_version\t3.8.0\nzk_digest_mismatches_count\t1\n");
     let report = full_report(&survey, Menagerie);
     assert!(report.contains("the leader's 1 time ("), "{report}");
+}
+
+/// Regression test: the remedy was to wipe each member that disagrees with the leader, even if the leader is wrong.
+#[test]
+fn remedy_for_digest_mismatches_first_finds_the_diverged_member() {
+    let mut survey = healthy();
+    server_info_mut(&mut survey, 1).mntr =
+        MntrResponse::parse_mntr("zk_version\t3.8.0\nzk_digest_mismatches_count\t9\n");
+    assert!(checks::find(&survey, Menagerie).iter().any(|it| it.remedy.contains("may be the leader")));
+}
+
+/// Regression test: a ZooKeeper leader with `leaderServes=no` does not answer `srvr`. The only advice was to wait for
+/// it, and a rollback could start and then time out.
+#[test]
+fn leader_that_serves_no_clients_is_a_blocker_with_zookeeper() {
+    let is_blocked = |mut survey: EnsembleSurvey, goal| {
+        survey.local.get_mut(&1).unwrap().config.quorum.leader_serves = false;
+        checks::find(&survey, goal).iter().any(|it| it.description.contains("leaderServes=no"))
+    };
+    assert!(is_blocked(without_the_leaders_address(), Menagerie));
+    assert!(is_blocked(healthy(), Apache));
+    assert!(!is_blocked(healthy(), Menagerie), "the leader answers");
 }
