@@ -13,8 +13,9 @@
 //!
 //! * **Guarantee.** While the handle exists and the client has a session, the znode exists with the data that was set
 //!   last. It is recreated after a delete or session expiry, and rewritten if another client changes its data. If
-//!   another session has taken the path, the znode is recreated once the path is free. A fatal error, such as `NOAUTH`,
-//!   ends the maintenance; a TTL znode may then stay until it expires. A rejected [`PersistentNode::set`] is not fatal:
+//!   another session has taken the path, the znode is recreated once the path is free. A fatal error, such as `NOAUTH`
+//!   or the expiry of a client that is bound to one session, ends the maintenance and deletes the znode if possible. A
+//!   TTL znode may otherwise stay until it expires. A rejected [`PersistentNode::set`] is not fatal:
 //!   the previous data is kept. If a quota refuses to restore the znode, the write is retried until there is space.
 //!   At the server's limit on watches, the znode is read once a second instead of watched.
 //! * **Failures.** If the process dies, an ephemeral znode remains until the session expires, a TTL znode remains for
@@ -39,7 +40,7 @@ use tokio::sync::{oneshot, watch};
 use tracing::{debug, warn};
 
 use crate::common::error::Error;
-use crate::common::retry::Backoff;
+use crate::common::retry::{Backoff, until_answered};
 use crate::node_keeper::keeper::{NodeKeepAliveGuard, NodeKeeper, wait_for_failure};
 use crate::node_keeper::spec::{MaintainedZnodeSpec, NodeConflictPolicy, PersistentNodeStatus, TOUCH};
 use crate::reliable_write::parents::{MissingParentPolicy, parents_and_timeout};
@@ -77,6 +78,9 @@ pub enum PersistentNodeKind {
     /// The child is written twice per TTL. The znode outlives the session if the TTL is longer than the session
     /// timeout. The server must have `extendedTypesEnabled` set, and may delete the znode some time after the TTL has
     /// passed.
+    ///
+    /// An existing znode keeps its kind and its TTL, which decide how long it remains after a crash. An existing
+    /// `touch` child is replaced if the ACL allows it, so that it has this TTL.
     Ttl(Duration),
 }
 
@@ -267,7 +271,7 @@ async fn start_touching(
     tokio::select! {
         biased;
         Some(error) = wait_for_failure(&mut parent_status) => return Err(error),
-        touched = touch(client, &child, ttl) => touched?,
+        touched = first_touch(client, &child, ttl) => touched?,
     }
     let (stop_tx, stop_rx) = oneshot::channel();
     client.spawn(keep_touching(client.clone(), child, ttl, stop_rx, parent_status, keep_parent));
@@ -287,7 +291,7 @@ async fn keep_touching(
         while !client.has_ended() {
             tokio::time::sleep(ttl / TOUCHES_PER_TTL).await;
             match touch(&client, &child, ttl).await {
-                Ok(()) => has_warned = false,
+                Ok(_) => has_warned = false,
                 Err(error) if error.is_rejection() && !has_warned => {
                     has_warned = true;
                     warn!(child, %error, "cannot refresh TTL znode; retrying, but it may expire meanwhile");
@@ -305,8 +309,22 @@ async fn keep_touching(
     drop((keep_parent, stopped));
 }
 
-/// Writes the `touch` child to restart its TTL, and creates it if it is missing. Idempotent.
-async fn touch(client: &Client, child: &str, ttl: Duration) -> Result<(), Error> {
+/// Like [`touch`], but also replaces an existing child. That child may have a shorter TTL, which clients cannot read,
+/// and would then expire between two writes.
+async fn first_touch(client: &Client, child: &str, ttl: Duration) -> Result<(), Error> {
+    if touch(client, child, ttl).await? {
+        let options = || CreateOptions::new(CreateMode::Persistent).ttl(ttl);
+        let replace = || client.multi().delete(child, Version::Any).create(child, "", options()).commit();
+        if let Err(error) = until_answered(replace).await {
+            debug!(child, %error, "cannot replace the child of a TTL znode; it keeps its previous TTL");
+        }
+    }
+    Ok(())
+}
+
+/// Writes the `touch` child to restart its TTL, and creates it if it is missing. Returns whether the child existed.
+/// Idempotent.
+async fn touch(client: &Client, child: &str, ttl: Duration) -> Result<bool, Error> {
     let mut backoff = Backoff::new();
     loop {
         match client.set_data(child, "", Version::Any).await {
@@ -315,13 +333,13 @@ async fn touch(client: &Client, child: &str, ttl: Duration) -> Result<(), Error>
                 backoff.pause().await;
                 continue;
             }
-            written => return Ok(written.map(drop)?),
+            written => return Ok(written.map(|_| true)?),
         }
         match client.create(child, "", CreateOptions::new(CreateMode::Persistent).ttl(ttl)).await {
             Err(error) if error.is_node_exists() => {}
             // `NONODE` means that the parent is missing. The caller stops waiting if it cannot be recreated.
             Err(error) if error.is_no_node() || error.is_retryable() => backoff.pause().await,
-            created => return Ok(created.map(drop)?),
+            created => return Ok(created.map(|_| false)?),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join;
 use futures_util::{FutureExt, StreamExt, stream};
-use menagerie_core::client::{Client, Version};
+use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::persistent_node::PersistentNodeKind;
@@ -290,6 +290,18 @@ async fn ttl_znode_is_touched_immediately_in_a_new_session() -> TestResult {
     eventually("the child is touched", version, |version| *version > 0).await?;
     let after = start.elapsed();
     assert!(after < ttl, "touched after {after:?}");
+    Ok(())
+}
+
+/// Regression test: an adopted `touch` child kept its shorter TTL, so both znodes expired between two writes.
+#[tokio::test]
+async fn adopted_touch_child_is_recreated_with_the_new_ttl() -> TestResult {
+    let (service, client, other) = start_with_two_clients().await?;
+    let (path, touch) = (create_znode(&service, "kept").await?, service.path("kept/touch"));
+    other.create(&touch, "", CreateOptions::new(CreateMode::Persistent).ttl(Duration::from_mins(10))).await?;
+    let old = other.get_data(&touch).await?.1.czxid;
+    let _node = PersistentNode::start(path, PersistentNodeKind::Ttl(Duration::from_hours(1)), "").on(&client).await?;
+    assert_ne!(client.get_data(&touch).await?.1.czxid, old);
     Ok(())
 }
 
