@@ -411,7 +411,7 @@ async fn concurrent_takes_share_the_listing_of_a_queue() -> TestResult {
     client.sync("/").await?;
     let queue = queue.on(&client);
     try_join_all((0..TAKES).map(|_| queue.take())).await?;
-    // On a slow machine, one more take starts a listing every second.
+    // The bound is loose for slow machines: whenever a listing lasts over a second, a waiting take starts its own.
     assert!(listings(&proxy) < TAKES, "{} listings", listings(&proxy));
     Ok(())
 }

@@ -227,7 +227,8 @@ impl Client {
         self.shared().published().session.timeout
     }
 
-    /// Returns the highest zxid seen in a reply.
+    /// Returns the highest zxid seen in the reply to an operation. Pings and watch events do not advance it, and after
+    /// a reconnect it stays unchanged until all watches are restored.
     pub fn last_zxid(&self) -> Zxid {
         self.shared().published().session.last_zxid
     }

@@ -22,7 +22,7 @@ pub struct SessionStatus {
     pub server: Option<SocketAddr>,
     /// The negotiated session timeout, or the requested one before a session is established.
     pub negotiated_timeout: Duration,
-    /// The highest zxid seen in a reply.
+    /// The highest zxid seen in the reply to an operation.
     pub last_zxid: Zxid,
     /// The time until which the session should remain valid. An ensemble can expire it earlier: see
     /// [`Client::valid_until`].

@@ -17,9 +17,9 @@ impl Replica {
         self.config.max_data_bytes.map(|_| self.leading.pending.data_size(&self.shared.tree()))
     }
 
-    /// Returns `txn`, which has just been staged, or rolls it back and returns its rejection if it grows the data
-    /// beyond the limit. `size_before` is the data size before `txn`. A multi is judged by its net effect.
-    /// `op_sizes` holds the data size after each of its operations.
+    /// Rolls back the just-staged `txn` and returns its rejection if it grows the data beyond the limit. Otherwise
+    /// returns `txn`. A reconfiguration is exempt, and a multi is judged by its net effect. `size_before` is the data
+    /// size before `txn`, and `op_sizes` holds the size after each operation of a multi.
     pub(super) fn enforce_data_limit(
         &mut self,
         now: MonotonicAndWallTime,

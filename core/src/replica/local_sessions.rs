@@ -37,7 +37,8 @@ const MAX_RECENT_SESSIONS: usize = 100_000;
 
 /// The scheme of the identity that a learner appends to a local session's requests. Its id is the session's password.
 const PASSWORD_SCHEME: &str = "session-password";
-/// The scheme of the identity in a request to fence a session. Its id is the password that the client presented.
+/// The scheme of the identity in a request to fence a session, which asks the leader to refuse the session's later
+/// writes. The identity's id carries the password that the client presented, because the packet has no field for it.
 const FENCE_SCHEME: &str = "session-fence";
 /// The session id in the REVALIDATE packet that answers a request to fence a session. The answers come in the order of
 /// the requests. No server generates this id.

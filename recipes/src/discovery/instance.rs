@@ -72,7 +72,7 @@ pub enum ServiceType {
     /// Curator's type for manually registered instances. This crate can resolve such instances but not register them.
     Static,
     /// A persistent znode, which survives the end of the session and a crash of the process. Unregistering or dropping
-    /// the registration deletes it.
+    /// the registration deletes it. So does a fatal error, such as the expiry of a client that is bound to one session.
     Permanent,
     /// Curator's type for ephemeral sequential znodes. This crate can resolve such instances but not register them.
     DynamicSequential,

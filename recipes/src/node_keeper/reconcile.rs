@@ -385,7 +385,7 @@ impl NodeReconciler {
         Ok(())
     }
 
-    /// Waits until the znode of another owner changes.
+    /// Waits until the znode of another owner changes, or for one poll interval if the server refused the watch.
     async fn wait_for_other_owner(&mut self, stat: &Stat) {
         debug!(path = self.spec.path, owner = stat.ephemeral_owner, "znode belongs to another owner; waiting");
         self.is_displaced.send_replace(true);

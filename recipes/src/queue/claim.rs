@@ -133,7 +133,8 @@ impl QueueItemClaimAttempt<'_> {
             match self.find_own_lock(lock, owner).await {
                 Ok(Some(czxid)) => return Ok(Ok(czxid)),
                 Ok(None) => {}
-                // The lock most likely belongs to another consumer, so the take must not fail.
+                // The lock's ACL hides its owner. That is probably another consumer, so retry instead of failing. It
+                // could still be this one, so the cleanup must stay armed.
                 Err(error) if error.code() == Some(ErrorCode::NoAuth) => *may_own_lock = true,
                 Err(error) => return Err(error.into()),
             }

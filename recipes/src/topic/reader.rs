@@ -118,7 +118,7 @@ pub(super) struct TopicReader<T> {
     names: ChildChangeWatch,
     /// The known messages that have not been requested yet.
     listed: BTreeMap<SequenceNumber, String>,
-    /// The lowest sequence number that has not been requested.
+    /// The sequence number at which reading continues. Listed messages below it are skipped.
     next_read: SequenceNumber,
     /// The sequence number that the next creation event has if the server has hidden none.
     next_created: SequenceNumber,

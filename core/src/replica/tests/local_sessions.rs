@@ -259,8 +259,11 @@ fn upgrade_during_a_password_release_leaves_no_session_that_cannot_be_resumed() 
     }
 }
 
-/// Regression test: a request that was queued when the passwords were released still ran, and could make its session
-/// global although the client did not have ZooKeeper's password yet.
+/// Before a rollback, members close their connections, so that clients reconnect and receive the session passwords
+/// that ZooKeeper computes.
+///
+/// Regression test: a request that was queued on such a connection still ran. It could make a local session global
+/// while the client had a password that a ZooKeeper member would reject.
 #[test]
 fn connection_cannot_write_after_its_password_was_released() {
     let (mut ensemble, home, _, request) = protected_local_session(false);

@@ -118,7 +118,7 @@ impl MemberProcess {
         })
     }
 
-    /// Kills the process with `SIGKILL`. Does nothing if it is not running.
+    /// Kills the process with `SIGKILL` if it is running. For ZooKeeper, then removes any empty log files.
     pub fn kill9(&mut self) -> io::Result<()> {
         self.process.kill()?;
         self.software.clean_up_after_stop(&self.data_dir())

@@ -12,11 +12,11 @@ use super::journal::{InteropJournalEvent, InteropJournalLine};
 struct ServiceRegistryModel<'a> {
     /// The port with which each generation was published.
     published: BTreeMap<&'a str, i64>,
-    /// The newest generation of each process.
+    /// For each process, the newest version (generation) of its service instance.
     newest: BTreeMap<&'a str, u64>,
     /// For each process, the last generation of every registration that it has withdrawn.
     ended: BTreeMap<&'a str, Vec<u64>>,
-    /// The last generation of each killed process.
+    /// For each killed process, the last version (generation) of its service instance that it published.
     dead: BTreeMap<&'a str, u64>,
     /// For each observer and process, the last generation observed and whether the instance is still visible.
     seen: BTreeMap<(&'a str, &'a str), (u64, bool)>,

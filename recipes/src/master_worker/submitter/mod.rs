@@ -143,6 +143,7 @@ impl TaskClient {
     }
 
     /// Returns the name and status of every task that has not been deleted, in submission order. Reads every task.
+    /// Tasks whose znodes cannot be read come first.
     pub async fn list(&self) -> Result<Vec<(String, TaskStatus)>, Error> {
         Ok(self.list_with_kinds().await?.into_iter().map(|(name, _, status)| (name, status)).collect())
     }

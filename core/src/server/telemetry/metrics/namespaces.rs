@@ -51,7 +51,8 @@ impl SharedNamespaceMetricsMap {
         }
     }
 
-    /// Removes the entries of namespaces that are idle, or for which `may_name` has become false.
+    /// Removes the entries of namespaces that are idle, or for which `may_name` has become false. Always keeps
+    /// [`OTHER_NAMESPACES`].
     pub(crate) fn expire(&self, now_ms: u64, may_name: impl Fn(&str) -> bool) {
         self.0.lock().retain(|name, (_, used_ms)| {
             name == OTHER_NAMESPACES || (now_ms < *used_ms + IDLE_TIMEOUT_MS && may_name(name))
