@@ -79,8 +79,9 @@ pub enum PersistentNodeKind {
     /// timeout. The server must have `extendedTypesEnabled` set, and may delete the znode some time after the TTL has
     /// passed.
     ///
-    /// An existing znode keeps its kind and its TTL, which decide how long it remains after a crash. An existing
-    /// `touch` child is replaced if the ACL allows it, so that it has this TTL.
+    /// An existing `touch` child is replaced if the ACL allows it, so that it has this TTL. Handles that share a znode
+    /// must therefore use the same TTL and ACL. The znode itself keeps its kind and TTL if it already exists, so after
+    /// a crash it can outlast the child.
     Ttl(Duration),
 }
 
@@ -316,7 +317,7 @@ async fn first_touch(client: &Client, child: &str, ttl: Duration) -> Result<(), 
         let options = || CreateOptions::new(CreateMode::Persistent).ttl(ttl);
         let replace = || client.multi().delete(child, Version::Any).create(child, "", options()).commit();
         if let Err(error) = until_answered(replace).await {
-            debug!(child, %error, "cannot replace the child of a TTL znode; it keeps its previous TTL");
+            warn!(child, %error, "cannot replace the child of a TTL znode; the znode may expire if the TTL was raised");
         }
     }
     Ok(())

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::aside::move_aside_in_order;
-use super::disk::{exists, sync_dir};
+use super::disk::{exists, write_atomically};
 use super::file_names::{log_files, snapshot_files};
 use super::snapshot::{SnapshotCompression, SnapshotVerifier};
 use super::watermarks::DurableZxidWatermarks;
@@ -165,15 +165,14 @@ impl ScrubDirectories {
         if exists(self.disk.as_ref(), &path)? {
             return Ok(dir);
         }
-        let mut copy = self.disk.create(&path).map_err(Error::io("create", &path))?;
-        let mut buffer = vec![0; COPY_BUFFER_BYTES];
-        if let Ok(mut original) = self.disk.read_from(&file.path, 0) {
+        write_atomically(self.disk.as_ref(), &path, |copy| {
+            let Ok(mut original) = self.disk.read_from(&file.path, 0) else { return Ok(()) };
+            let mut buffer = vec![0; COPY_BUFFER_BYTES];
             while let Ok(count @ 1..) = original.read(&mut buffer) {
                 copy.write_all(&buffer[..count]).map_err(Error::io("write", &path))?;
             }
-        }
-        copy.sync_data().map_err(Error::io("sync", &path))?;
-        sync_dir(self.disk.as_ref(), &dir)?;
+            Ok(())
+        })?;
         Ok(dir)
     }
 
@@ -296,6 +295,19 @@ mod tests {
             let copy = files.copy_aside(&file, "damaged").unwrap().join(NEEDED[0]);
             disk.crash(|_| 0);
             assert_eq!(disk.contents(&copy).unwrap(), b"one");
+        }
+    }
+
+    #[test]
+    fn failed_copy_of_a_damaged_snapshot_is_repeated() {
+        for steps in 0..6 {
+            let (disk, files) = fixture();
+            let file = snapshot_files(&disk, &files.snap_dir).unwrap().remove(0);
+            disk.fail_after(steps, std::io::ErrorKind::Other);
+            let _ = files.copy_aside(&file, "damaged");
+            disk.clear_fault();
+            let copy = files.copy_aside(&file, "damaged").unwrap().join(NEEDED[0]);
+            assert_eq!(disk.contents(&copy).unwrap(), disk.contents(&file.path).unwrap(), "{steps}");
         }
     }
 

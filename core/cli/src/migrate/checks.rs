@@ -387,7 +387,9 @@ impl MigrationFindingCollector {
     fn check_leader_serves(&mut self, survey: &EnsembleSurvey, goal: ServerImplementation) {
         let has_zookeeper = survey.members.values().any(|it| it.implementation() == Some(ServerImplementation::Apache));
         if goal == ServerImplementation::Apache || (has_zookeeper && survey.leader().is_none()) {
-            for (id, _) in survey.local.iter().filter(|(_, local)| !local.config.quorum.leader_serves) {
+            let quorums = QuorumVerifier::of(&survey.ensemble);
+            let voters = survey.local.iter().filter(|(id, _)| quorums.voters().contains(id));
+            for (id, _) in voters.filter(|(_, local)| !local.config.quorum.leader_serves) {
                 let description = "has leaderServes=no, with which a ZooKeeper leader does not report its state";
                 let remedy = "remove the setting from every member and restart them one by one, the leader last";
                 self.add_blocker(Some(*id), description, remedy);

@@ -69,8 +69,8 @@ pub(super) fn check_logs_for_zookeeper(config: &ServerConfig, recovered: &Recove
             Err(error) => return Err(error.to_string()),
         };
         return Err(format!(
-            "{problem}, so ZooKeeper would not start. Write to the ensemble and then run `takesnapshot` on this \
-             member, so that the log is no longer needed"
+            "{problem}, so ZooKeeper would not start. While this member runs Menagerie, write to the ensemble and \
+             then run `takesnapshot` on it, so that the log is no longer needed"
         ));
     }
     Ok(())
