@@ -16,7 +16,7 @@ use super::world::SimWorld;
 
 /// The duration of the phase in which only the minority fails, in milliseconds.
 const MINORITY_PHASE_MS: u64 = 30_000;
-/// The longest allowed time without a commit in that phase, in milliseconds.
+/// The longest allowed time without a commit while only a minority of the members is failing, in milliseconds.
 const MAX_OUTAGE_MS: u64 = 8_000;
 
 /// The statistics of one or more runs.
@@ -26,7 +26,7 @@ pub struct FaultyMinoritySimReport {
     pub faults: usize,
     /// Number of epochs that began while only the minority was failing.
     pub epochs: usize,
-    /// The longest time without a commit in that phase, in milliseconds.
+    /// The longest time without a commit while a minority is failing, in milliseconds.
     pub max_outage_ms: u64,
 }
 

@@ -13,7 +13,7 @@ use super::request::{
 
 /// Factor by which the queue must grow before `sweep` scans it again for cancelled requests.
 const SWEEP_FACTOR: usize = 2;
-/// Minimum queue length that triggers a sweep.
+/// Minimum queue length at which `sweep` scans the queue and removes cancelled requests.
 const MIN_SWEEP_LEN: usize = 64;
 
 /// Queued and outstanding requests.

@@ -67,8 +67,9 @@ pub(super) struct MasterTaskScheduler<'a> {
     retried: BTreeSet<TaskName>,
     /// The workers to read again at every tick, because their registration, inbox or an assignment was unreadable.
     unreadable_workers: BTreeSet<WorkerName>,
-    /// Whether the last multi failed because an ACL or a quota denied a repair, which is a write that ends an
-    /// assignment or deletes an expired task. If so, the next multi prefers other work.
+    /// Whether the last multi failed on a repair that had to be deferred, for example because of an ACL, a quota or
+    /// repeated conflicts. If so, the next multi prefers other work. A repair is a write that ends an assignment or
+    /// deletes an expired task.
     was_repair_denied: bool,
     /// Whether the removal of an inbox was denied, and none has succeeded since. The delete permission belongs to
     /// `/assign`, so the other removals would fail too. They then back off together, and other work goes first.

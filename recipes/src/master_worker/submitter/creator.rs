@@ -1,4 +1,5 @@
-//! The loop that creates task znodes: one multi for all submits that arrived during the previous one.
+//! The loop that creates task znodes. Submits that arrive while a multi is in flight are batched into the next one, up
+//! to its size limit.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
