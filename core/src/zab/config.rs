@@ -66,7 +66,7 @@ pub struct ZabConfig {
     pub compares_digests: bool,
     /// Whether this member identifies itself to its leader as a Menagerie server. As leader, it then also tells
     /// learners if all connected members are Menagerie servers, in its replies to their lag probes (`ZabInput::Probe`).
-    /// It syncs a learner that does not identify itself as a ZooKeeper leader would.
+    /// A learner that does not identify itself is then taken to run ZooKeeper, which changes how it is synced.
     pub reports_member_software: bool,
     /// Whether this member has the secret for unguessable session passwords, and uses them in place of ZooKeeper's.
     pub protects_sessions: bool,

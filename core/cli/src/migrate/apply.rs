@@ -352,6 +352,7 @@ struct PostRestartHealthCheckState {
     target: Option<Zxid>,
     /// The member's digest mismatch count at the previous check.
     mismatches: Option<u64>,
-    /// Whether it has been reported that no zxid has a digest on both this member and another one yet.
+    /// Whether the "waiting" line has been printed. It says that the trees cannot be compared until this member and
+    /// another one have recorded a digest at the same zxid.
     is_digest_wait_reported: bool,
 }

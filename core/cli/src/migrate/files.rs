@@ -46,8 +46,9 @@ pub(super) fn check(config: &ServerConfig) -> Result<RecoveredData, String> {
     loss.map_or(Ok(recovered), Err)
 }
 
-/// Checks that ZooKeeper can read the logs that it replays after the snapshot of `recovered`. Unlike Menagerie, it also
-/// reads the log that ends at the snapshot, and fails at a torn record with a wrong checksum (`FileTxnIterator`).
+/// Checks that ZooKeeper can read the logs that it replays after the snapshot of `recovered`. Unlike Menagerie,
+/// ZooKeeper also reads the log that ends at the snapshot, and fails at a torn record with a wrong checksum
+/// (`FileTxnIterator`).
 ///
 /// # Errors
 /// Describes the first log that would keep ZooKeeper from starting.
@@ -88,7 +89,7 @@ pub(super) fn check_current_epoch(config: &ServerConfig, last: Zxid) -> Result<(
     if current.map_or(has_loss, |epoch| epoch < last.epoch()) {
         return Err(
             "it had not finished syncing with its leader, so ZooKeeper would not start. Start Menagerie, wait \
-                    until it serves, and then run this command again"
+             until it serves, and then run this command again"
                 .to_owned(),
         );
     }

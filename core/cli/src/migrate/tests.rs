@@ -459,8 +459,8 @@ fn remedy_for_digest_mismatches_first_finds_the_diverged_member() {
     assert!(checks::find(&survey, Menagerie).iter().any(|it| it.remedy.contains("may be the leader")));
 }
 
-/// Regression test: a ZooKeeper leader with `leaderServes=no` does not answer `srvr`. The only advice was to wait for
-/// it, and a rollback could start and then time out.
+/// Regression test: a ZooKeeper leader with `leaderServes=no` reports that it is not serving. The only advice was to
+/// wait for it, and a rollback could start and then time out.
 #[test]
 fn leader_that_serves_no_clients_is_a_blocker_with_zookeeper() {
     let is_blocked = |mut survey: EnsembleSurvey, goal| {

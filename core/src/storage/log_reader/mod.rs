@@ -397,7 +397,8 @@ impl LogReader {
                 Err(LogRecordReadError::Invalid(_)) => break,
             };
             if original.offset == FILE_HEADER_BYTES as u64 && original.zxid > record.zxid {
-                // A log that starts between these two zxids may be newer than this one, and recovery would miss it.
+                // The record precedes this file. If another log starts between the record and this file, that log may
+                // have been written later, and recovery would miss its transactions. The record is then not skipped.
                 let logs = log_files(self.disk.as_ref(), self.path.parent().unwrap_or(&self.path))?;
                 let start = logs.into_iter().map(|(first, _)| first).rfind(|first| *first < original.zxid);
                 self.preceding = start.unwrap_or(Zxid::ZERO)..original.zxid;

@@ -201,7 +201,7 @@ fn repeats_of_transactions_in_an_earlier_log_are_skipped() {
     assert_eq!(read(&bytes).unwrap(), (vec![6, 7], LogFileEndState::Clean));
     let inside_second_record = file().1[1] + 60;
     bytes[inside_second_record] ^= 1;
-    assert!(read(&bytes).unwrap_err().is_corruption(), "a damaged record may not be a repeat");
+    assert!(read(&bytes).unwrap_err().is_corruption(), "a damaged record must not be skipped");
     // After a second roll, the newest log sorts before this one, so skipping the repeat would hide transaction 8.
     let (_, disk) = directory(&[&[1, 2, 3, 4, 5], &[6, 7, 4], &[5, 6, 7, 8]]);
     let mut reader = LogReader::open(&disk, Path::new("/log/log.6"), LIMIT).unwrap();
