@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::support::task_cluster::{MasterWorkerFixture, completed, start_cluster, start_with_tasks};
-use crate::support::{TestResult, TestService, capture_logs, skip_time, wait_for_log_line};
+use crate::support::task_cluster::{MasterWorkerFixture, completed, failure, start_cluster, start_with_tasks};
+use crate::support::{TestResult, TestService, capture_logs, create_znode, skip_time, wait_for_log_line};
 use menagerie_core::client::Version;
+use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
 
 /// Regression test: the master got no event for the deletion of an unreadable assignment. It tried to delete that znode
@@ -21,6 +22,21 @@ async fn assignment_that_becomes_unreadable_does_not_stop_the_master() -> TestRe
         completed(&tasks.submit_raw("echo", "").await?).await?;
     }
     Ok(())
+}
+
+/// Regression test: no event reports the deletion of an unreadable assignment. After a cancellation, the worker kept
+/// running the handler, and the master kept counting the worker's only slot as occupied.
+#[tokio::test]
+async fn cancelled_task_with_an_unreadable_assignment_frees_its_worker() -> TestResult {
+    let (cluster, tasks, _master, mut worker) = start_cluster().await?;
+    let task = tasks.submit_raw("hang", "").await?;
+    worker.started().await?;
+    cluster.set_permissions(&format!("assign/w1/{}", task.name()), "cdwa").await?;
+    task.cancel().await?;
+    cluster.wait_for_children("assign/w1", 0).await?;
+    skip_time(Duration::from_secs(10)).await?;
+    worker.dropped().await?;
+    completed(&tasks.submit_raw("echo", "").await?).await.map(drop)
 }
 
 /// Regression test: every multi of the master tried to delete an `id-` child that did not exist.
@@ -141,4 +157,45 @@ async fn busy_master_retries_one_undeletable_inbox_at_a_time() -> TestResult {
     let listings = u64::try_from(master.proxy.request_count(OpCode::GetChildren2) - before)?;
     assert!(listings < 10 + 2 * began.elapsed().as_secs(), "{listings} listings");
     Ok(())
+}
+
+/// Starts a server that closes the connection on a request above `limit` bytes, and creates `directories` on it.
+async fn start_with_request_limit(limit: usize, directories: &[&str]) -> TestResult<(Server, MasterWorkerFixture)> {
+    let server = Server::builder().max_request_bytes(limit).max_session_timeout(Duration::from_mins(1)).start().await?;
+    let cluster = MasterWorkerFixture::on(TestService::external(server.connect_string()));
+    create_znode(&cluster.service, "cluster").await?;
+    for directory in directories {
+        create_znode(&cluster.service, &format!("cluster/{directory}")).await?;
+    }
+    Ok((server, cluster))
+}
+
+/// Regression test: the master shrank a write that exceeded the server's limit, but then discarded the smaller write
+/// because it had reconnected. It repeated this forever, and assigned no other task.
+#[tokio::test]
+async fn oversized_task_of_a_dead_worker_does_not_stop_the_master() -> TestResult {
+    const LIMIT: usize = 100_000;
+    let (_server, cluster) = start_with_request_limit(LIMIT, &["tasks", "assign", "assign/gone"]).await?;
+    let (operator, path) = (cluster.service.client().await?, cluster.path("tasks/big"));
+    // The create fits into a request, but a multi that rewrites the task does not.
+    let data = format!("echo {}", "x".repeat(LIMIT - path.len() - 85));
+    operator.create(&path, data, CreateMode::Persistent).await?;
+    operator.create(&cluster.path("assign/gone/big"), "", CreateMode::Persistent).await?;
+    let (_worker, _master) = (cluster.worker("w1").await?, cluster.master("m1").await?);
+    let tasks = cluster.tasks().await?;
+    let (_, message) = failure(&tasks.attach_raw("big").await?).await?;
+    assert!(message.contains("too large to keep"), "{message}");
+    completed(&tasks.submit_raw("echo", "").await?).await.map(drop)
+}
+
+/// Regression test: every sweep started with a full batch. If that exceeded the server's limit, nothing expired.
+#[tokio::test]
+async fn sweep_splits_a_batch_that_exceeds_the_server_limit() -> TestResult {
+    let (_server, cluster) = start_with_request_limit(10_000, &["dead"]).await?;
+    let operator = cluster.service.client().await?;
+    for number in 0..60 {
+        operator.create(&cluster.path(&format!("dead/task-{number:0200}")), "echo", CreateMode::Persistent).await?;
+    }
+    let _master = cluster.master_with(|master| master.dead_letter_ttl(Duration::ZERO)).await?;
+    cluster.wait_for_children("dead", 0).await.map(drop)
 }

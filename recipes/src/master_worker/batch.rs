@@ -114,7 +114,7 @@ pub(super) struct SizeLimitedMultiWriter {
     lowered: Option<(usize, Instant)>,
     /// The largest encoded size of the operations of one multi that the server is known to accept.
     largest_accepted: usize,
-    /// The number of requests larger than `largest_accepted` whose reply was lost since one had a definite outcome.
+    /// How many requests above `largest_accepted` have lost their reply in a row. Smaller ones do not change this.
     losses: u32,
 }
 

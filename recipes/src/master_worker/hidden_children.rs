@@ -1,4 +1,4 @@
-//! Detects children whose creation was not reported, because servers send no events for an unreadable znode.
+//! Detects children that were created or deleted without an event, because servers send none for an unreadable znode.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,10 +29,9 @@ impl ChildCountCheckTimer {
         }
     }
 
-    /// Returns `true` if the check is due and `directory` has more children than there are distinct names in `known`
-    /// and `deferred`. The caller should then list them, so that its reads report which znode is unreadable. Cancel
-    /// safe.
-    pub(super) async fn finds_unknown<K: Ord, V>(
+    /// Returns `true` if the check is due and the number of children of `directory` differs from the number of distinct
+    /// names in `known` and `deferred`. The caller should then list the children. Cancel safe.
+    pub(super) async fn finds_mismatch<K: Ord, V>(
         &mut self,
         client: &Client,
         directory: &str,
@@ -46,6 +45,6 @@ impl ChildCountCheckTimer {
         let known = known.len() + deferred.iter().filter(|name| !known.contains_key(name)).count();
         // Ignore errors: the next check repeats the request, and the watch reports the end of the session.
         let stat = client.exists(directory).await.ok().flatten();
-        stat.is_some_and(|stat| usize::try_from(stat.num_children).is_ok_and(|children| children > known))
+        stat.is_some_and(|stat| usize::try_from(stat.num_children).is_ok_and(|children| children != known))
     }
 }

@@ -54,6 +54,5 @@ pub(super) fn run_span(task: &str, record: &TaskRecord, attempt: u32) -> Span {
 }
 
 fn submit_spans() -> MutexGuard<'static, BTreeMap<u64, Span>> {
-    // No code panics while holding this lock.
     SUBMIT_SPANS.lock()
 }

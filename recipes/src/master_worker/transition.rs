@@ -219,6 +219,8 @@ impl PreparedAssignmentEnd {
     /// `limit` goes into the error message.
     pub(super) fn shrink(&mut self, paths: &MasterWorkerPaths, limit: &str) {
         let mut assignment = self.assignment.clone();
+        let inbox = paths.inbox(&assignment.worker);
+        let marks_inbox = matches!(self.ops.last(), Some(MasterWorkerMultiOp::Set(path, ..)) if *path == inbox);
         *self = match &self.ending {
             TaskAssignmentEndReason::Done(output) => {
                 let message = format!("the output of {} bytes is too large: {limit}", output.len());
@@ -240,6 +242,9 @@ impl PreparedAssignmentEnd {
                 assignment.end(paths, TaskAssignmentEndReason::Unassign)
             }
         };
+        if marks_inbox {
+            self.mark_inbox_shared(paths);
+        }
     }
 
     /// Handles `error` if the dead letter could not be created. Returns `true` if a retry can now succeed.
@@ -432,6 +437,17 @@ mod tests {
     #[test]
     fn task_that_is_never_alone_kills_a_limited_number_of_workers() {
         assert_eq!(states("sssssss"), "riiiiid");
+    }
+
+    /// Regression test: without this write, a master could blame a worker's death on the last task left in its inbox.
+    #[test]
+    fn shrinking_keeps_the_write_that_marks_the_inbox_as_shared() {
+        let paths = MasterWorkerPaths::new("/");
+        let assignment =
+            TaskAssignment { worker: "w".into(), task: "t".into(), version: 0, record: TaskRecord::default() };
+        let mut transition = assignment.after_death(&paths, false);
+        transition.shrink(&paths, "1024 bytes");
+        assert_matches!(transition.ops(), [.., MasterWorkerMultiOp::Set(path, ..)] if *path == paths.inbox("w"));
     }
 
     /// Regression test: a failure whose message exceeded the request size limit was retried forever at the same size.

@@ -80,7 +80,6 @@ impl Drop for MasterWatchFeed {
 
 impl MasterWatchEventBuffer {
     fn lock(&self) -> MutexGuard<'_, MasterWatchFeedState> {
-        // No code panics while holding this lock.
         self.state.lock()
     }
 }

@@ -120,7 +120,8 @@ impl Master {
     /// # Errors
     /// Fails if the name or the root is invalid, if the client has ended, or if an ACL prevents the master from
     /// listing the tasks, the workers or the inboxes. Also fails if the server refuses a watch at its watch limit, or
-    /// rejects the deletion of the master's znode at the end of a term.
+    /// rejects the deletion of the master's znode at the end of a term. To read the server's clock, the master must
+    /// also be allowed to write `/workers`.
     ///
     /// # Cancel safety
     /// Dropping the future resigns, and removes the master's znode and watches.

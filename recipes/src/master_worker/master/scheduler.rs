@@ -76,6 +76,10 @@ pub(super) struct MasterTaskScheduler<'a> {
     is_inbox_removal_denied: bool,
     /// How often each task's repair has conflicted with the znodes. Each tick removes the settled tasks.
     repair_conflicts: BTreeMap<TaskName, u32>,
+    /// The task whose repair was too large and has been replaced by a smaller one. The next multi sends that repair,
+    /// before any listing: the server closes the connection on an oversized request, and the listing after a reconnect
+    /// would rebuild the repair at its full size.
+    shrunk_repair: Option<TaskName>,
     unhandled: TaskKindsWithoutWorker,
     next_tick: Instant,
     next_worker_check: Instant,
@@ -113,6 +117,7 @@ impl<'a> MasterTaskScheduler<'a> {
             was_repair_denied: false,
             is_inbox_removal_denied: false,
             repair_conflicts: BTreeMap::new(),
+            shrunk_repair: None,
             unhandled: TaskKindsWithoutWorker::default(),
             next_tick: Instant::now() + TICK,
             next_worker_check: Instant::now() + WORKER_CHECK_INTERVAL,
@@ -126,6 +131,9 @@ impl<'a> MasterTaskScheduler<'a> {
     }
 
     async fn step(&mut self) -> Result<Option<MasterDeposed>, Error> {
+        if let Some(task) = self.shrunk_repair.take() {
+            return self.write(vec![PlannedMasterWrite::Repair(task)]).await;
+        }
         self.apply_events();
         if self.needs_listing {
             self.list().await?;
@@ -151,7 +159,7 @@ impl<'a> MasterTaskScheduler<'a> {
         if stale_tasks.is_empty() && unverified_tasks.is_empty() && stale_workers.is_empty() {
             let MasterTerm { client, paths, .. } = self.term;
             self.needs_listing =
-                self.hidden_tasks.finds_unknown(client, &paths.tasks, &self.cluster.tasks, &self.deferred).await;
+                self.hidden_tasks.finds_mismatch(client, &paths.tasks, &self.cluster.tasks, &self.deferred).await;
             if !self.needs_listing {
                 self.wait().await;
             }
@@ -482,7 +490,8 @@ impl<'a> MasterTaskScheduler<'a> {
             }
         }
         match outcome {
-            MasterWorkerMultiOutcome::Committed(_) | MasterWorkerMultiOutcome::Retry => {}
+            MasterWorkerMultiOutcome::Committed(_) => self.confirm_repairs(&changes[..committed]),
+            MasterWorkerMultiOutcome::Retry => {}
             MasterWorkerMultiOutcome::PrefixRejected { .. } => return Ok(Some(MasterDeposed)),
             MasterWorkerMultiOutcome::Unknown(_) => self.needs_listing = true,
             MasterWorkerMultiOutcome::Rejected { item, op, error } => {
@@ -493,6 +502,7 @@ impl<'a> MasterTaskScheduler<'a> {
                     && let Some(TaskCleanupWrite::EndAssignment(transition)) = self.cluster.repairs.get_mut(task)
                 {
                     transition.shrink(&self.term.paths, &limit);
+                    self.shrunk_repair = Some(Arc::clone(task));
                 } else {
                     warn!(
                         reason = limit,
@@ -504,6 +514,17 @@ impl<'a> MasterTaskScheduler<'a> {
             }
         }
         Ok(None)
+    }
+
+    /// Queues an inbox to be read again if a committed repair has deleted an assignment in it without an event, because
+    /// the assignment was unreadable. Events arrive before the reply, so this normally queues nothing.
+    fn confirm_repairs(&mut self, committed: &[PlannedMasterWrite]) {
+        self.apply_events();
+        for change in committed {
+            if let PlannedMasterWrite::Repair(task) = change {
+                self.cluster.mark_holders_stale(task);
+            }
+        }
     }
 
     /// Counts a conflict of the repair of `task`, and returns whether to try again at once.

@@ -19,20 +19,39 @@ const SWEEPS_PER_TTL: u32 = 10;
 const MIN_SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_SWEEP_INTERVAL: Duration = Duration::from_hours(1);
 
+enum SweepOutcome {
+    Finished,
+    /// The reply to a multi was lost. Another sweep must find out which znodes remain.
+    ReplyLost,
+}
+
 /// Periodically deletes the children of `directory` that are older than `ttl`.
 pub(super) async fn sweep_periodically(term: &MasterTerm, directory: &str, ttl: Duration) -> ! {
+    // The writer learns the server's request limit from lost replies, so it must outlive the sweep that lost them.
+    let mut writer = SizeLimitedMultiWriter::new();
     loop {
-        if let Err(error) = sweep(term, directory, ttl).await
-            && !term.client.has_ended()
-        {
-            warn!(directory, %error, "cannot delete expired znodes; retrying later");
+        match sweep(term, &mut writer, directory, ttl).await {
+            // Sweep again at once, because the writer's lowered limit expires sooner than the usual interval.
+            Ok(SweepOutcome::ReplyLost) => {
+                tokio::time::sleep(MIN_SWEEP_INTERVAL).await;
+                continue;
+            }
+            Err(error) if !term.client.has_ended() => {
+                warn!(directory, %error, "cannot delete expired znodes; retrying later");
+            }
+            _ => {}
         }
         tokio::time::sleep((ttl / SWEEPS_PER_TTL).clamp(MIN_SWEEP_INTERVAL, MAX_SWEEP_INTERVAL)).await;
     }
 }
 
 /// Deletes the expired children once. If a child's own ACL denies its deletion, deletes the others and then fails.
-async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), Error> {
+async fn sweep(
+    term: &MasterTerm,
+    writer: &mut SizeLimitedMultiWriter,
+    directory: &str,
+    ttl: Duration,
+) -> Result<SweepOutcome, Error> {
     let mut names = children_or_empty(&term.client, directory).await?;
     // Submitters name their receipts with a UUID, so keep any other child: it may belong to another application. Dead
     // letters cannot be filtered by name, because a manually created task can have any name.
@@ -40,7 +59,7 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
         names.retain(|name| Uuid::try_parse(name).is_ok());
     }
     if names.is_empty() {
-        return Ok(());
+        return Ok(SweepOutcome::Finished);
     }
     let paths: Vec<_> = names.iter().map(|name| format!("{directory}/{name}")).collect();
     let now_ms = term.server_ms().await?;
@@ -60,7 +79,7 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
         }
     }
     if expired.is_empty() {
-        return Ok(());
+        return Ok(SweepOutcome::Finished);
     }
     let mut prefix = term.fence();
     // After a lost reply, a submitter looks for the receipt znode that its multi would have created. Store the highest
@@ -72,12 +91,22 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
         prefix.push(MasterWorkerMultiOp::Set(directory.to_owned(), newest.to_string().into(), Version::Any));
     }
     info!(directory, znodes = expired.len(), "deleting expired znodes");
-    let (mut writer, mut rest) = (SizeLimitedMultiWriter::new(), expired);
+    delete_in_batches(term, writer, directory, &prefix, expired).await
+}
+
+/// Commits each item of `rest`, the deletes for one child of `directory`, in multis that start with `prefix`.
+async fn delete_in_batches(
+    term: &MasterTerm,
+    writer: &mut SizeLimitedMultiWriter,
+    directory: &str,
+    prefix: &[MasterWorkerMultiOp],
+    mut rest: Vec<Vec<MasterWorkerMultiOp>>,
+) -> Result<SweepOutcome, Error> {
     let mut denied = None;
     while !rest.is_empty() {
         let batch = writer.fit(rest.iter().rev().map(Vec::as_slice));
         let count = batch.len();
-        match writer.commit(&term.client, &prefix, &batch).await? {
+        match writer.commit(&term.client, prefix, &batch).await? {
             MasterWorkerMultiOutcome::Committed(_) => rest.truncate(rest.len() - count),
             MasterWorkerMultiOutcome::Rejected { item, op, error } => {
                 let deletes = rest.swap_remove(rest.len() - 1 - item);
@@ -92,8 +121,7 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
             }
             MasterWorkerMultiOutcome::Retry => {}
             MasterWorkerMultiOutcome::PrefixRejected { error, .. } => return Err(error),
-            // The next sweep finds the znodes that remain.
-            MasterWorkerMultiOutcome::Unknown(_) => break,
+            MasterWorkerMultiOutcome::Unknown(_) => return Ok(SweepOutcome::ReplyLost),
             MasterWorkerMultiOutcome::TooLarge(limit) => {
                 warn!(
                     directory,
@@ -105,7 +133,7 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
             }
         }
     }
-    denied.map_or(Ok(()), Err)
+    denied.map_or(Ok(SweepOutcome::Finished), Err)
 }
 
 /// Converts `NOAUTH` into `None`, so that one unreadable znode does not stop the sweep.

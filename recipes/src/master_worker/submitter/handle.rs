@@ -136,8 +136,8 @@ impl<O> TaskHandle<O> {
     /// Cancels the task unless it has finished. Returns `true` if its outcome is now *cancelled*.
     ///
     /// A waiting task never starts. A running handler is dropped as soon as its worker is notified by the master, and
-    /// its result is discarded. Returns `false` if the task has another outcome or does not exist. Either way, the
-    /// outcome remains until it is [collected](TaskHandle::result) or expires.
+    /// its result is discarded. Returns `false` if the task has another outcome or does not exist. Cancelling does
+    /// not delete the task: its outcome remains until it is [collected](TaskHandle::result) or expires.
     ///
     /// A [prefetched](crate::master_worker::Worker::prefetch) task can still start until its worker is notified.
     ///

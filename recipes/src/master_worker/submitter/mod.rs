@@ -273,7 +273,6 @@ impl TaskClient {
 
     async fn driver(&self) -> Result<Arc<TaskBatcherHandle>, Error> {
         let driver = TaskBatcherHandle::get(&ambient::select(self.client.clone(), &self.root).await?, &self.root);
-        // No code panics while holding this lock.
         *self.driver.lock() = Some(Arc::clone(&driver));
         Ok(driver)
     }

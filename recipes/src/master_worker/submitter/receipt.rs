@@ -81,7 +81,6 @@ impl ObsoleteTaskSubmitReceipts {
     }
 
     fn paths(&self) -> MutexGuard<'_, Vec<String>> {
-        // No code panics while holding this lock.
         self.0.lock()
     }
 }

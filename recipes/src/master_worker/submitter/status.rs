@@ -165,8 +165,8 @@ pub(super) async fn list(
                         continue;
                     }
                     if stat.mzxid > start_zxid {
-                        // The task was submitted or requeued during this call, so it was waiting at that point. The
-                        // assignment that was read may belong to an earlier attempt.
+                        // The task was submitted, retried or handed back during this call, so it was waiting at that
+                        // point. The assignment that was read may belong to an earlier attempt.
                         placements.remove(&task);
                     }
                     (stat.czxid, record)

@@ -37,7 +37,8 @@ pub(super) type BulkSubmitInputIter<'a> = Box<dyn Iterator<Item = Result<Bytes, 
 ///   for error messages.
 /// - [`Error::Invalid`] or [`Error::Codec`] if the kind, an option or the input is invalid.
 /// - [`Error::Indeterminate`] if the reply was lost and the client cannot check whether the task was created.
-/// - [`Error::Lost`] if the reply was lost, and the task has run and was deleted before the client could reconnect.
+/// - [`Error::Lost`] if the reply was lost and the task was created, but it has been deleted since or this client may
+///   not read it. Submitting it again creates a second task.
 ///
 /// # Cancel safety
 /// If the future is dropped, the task may or may not be submitted. An [idempotency key](SubmitTaskBuilder::key) makes

@@ -158,7 +158,7 @@ impl DrainableJobConsumer for WorkerInboxLoop<'_> {
                 return Ok(());
             }
             let client = &self.registration.client;
-            if self.hidden_assignments.finds_unknown(client, &self.path, &self.entries, &self.deferred).await {
+            if self.hidden_assignments.finds_mismatch(client, &self.path, &self.entries, &self.deferred).await {
                 self.needs_listing = true;
                 continue;
             }
