@@ -552,3 +552,18 @@ async fn last_delivery_runs_alone_after_an_earlier_wait_has_timed_out() -> TestR
     running.abort();
     Ok(())
 }
+
+/// Regression test: a consumer that was listing the queue during an outage ignored the shutdown signal, and waited for
+/// the whole grace period although no handler was running.
+#[tokio::test]
+async fn idle_consumer_stops_at_once_during_an_outage() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    proxy.partition().await;
+    let (stop, stopped) = oneshot::channel::<()>();
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Curator);
+    let consumer = queue.consume(1, async |_: String, _| Ok(())).grace_period(Duration::from_hours(1));
+    let mut running = Box::pin(consumer.run_until(stopped));
+    assert!(running.as_mut().now_or_never().is_none());
+    drop(stop);
+    Ok(soon("the consumer stops", running).await??)
+}

@@ -659,3 +659,27 @@ async fn stale_delivery_keeps_the_new_item_if_it_is_handed_back() -> TestResult 
     assert_eq!(other.get_data(&format!("{path}/qn-0000000000")).await?.0, "new");
     Ok(())
 }
+
+/// Regression test: no event reports the deletion of an unreadable item. A consumer that had listed such an item took
+/// it to be locked, and read it again every few seconds.
+#[tokio::test]
+async fn consumer_forgets_an_unreadable_item_that_was_deleted() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (path, items) = (service.path("queue"), service.path("queue/items"));
+    let queue = Queue::<u32>::at(&path).layout(QueueLayout::Native).on(&client);
+    for number in 0..4 {
+        queue.put(&number).await?;
+    }
+    let unreadable = format!("{items}/{}", service.children(&items).await?[1]);
+    service.set_permissions(&unreadable, "cdwa").await?;
+    client.sync(&path).await?;
+    queue.take().await?.ack().await?;
+    client.delete(&unreadable, -1).await?;
+    queue.take().await?.ack().await?;
+    skip_time(Duration::from_secs(5)).await?;
+    client.sync(&path).await?;
+    let reads = proxy.request_count(OpCode::GetData);
+    assert_eq!(*queue.take().await?.payload(), 3);
+    assert_eq!(proxy.request_count(OpCode::GetData) - reads, 1);
+    Ok(())
+}

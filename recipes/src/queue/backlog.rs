@@ -152,6 +152,8 @@ pub(super) enum QueueItemSearchResult {
 pub(super) struct QueueItemReservation {
     pub(super) name: String,
     pub(super) backlog: Arc<QueueBacklogItemCache>,
+    /// The czxid of the items directory that the item was listed in. A recreated directory reuses its item names.
+    directory: Zxid,
 }
 
 impl QueueItemReservation {
@@ -169,6 +171,15 @@ impl QueueItemReservation {
         state.missed.insert(self.name.clone());
         if state.lock_written.contains(&self.name) {
             state.contended_takes = CONTENDED_TAKES;
+        }
+    }
+
+    /// Records a miss because the item no longer exists, and removes the item from the index. Servers send no event for
+    /// the deletion of an unreadable item, so it would otherwise be picked again and again.
+    pub(super) fn record_deletion(&self) {
+        self.record_miss();
+        if let Some(view) = self.backlog.state().view.as_mut().filter(|view| view.directory == self.directory) {
+            view.index.remove(&self.name);
         }
     }
 
@@ -361,10 +372,10 @@ impl QueueBacklogItemCache {
                 due_in = Some(Duration::ZERO);
             }
         }
+        let (backlog, directory) = (Arc::clone(self), view.directory);
         state.view = Some(view);
-        let backlog = Arc::clone(self);
         Ok(Ok(choice.map_or(QueueItemSearchResult::Nothing(due_in), |name| {
-            QueueItemSearchResult::Item(QueueItemReservation { name, backlog })
+            QueueItemSearchResult::Item(QueueItemReservation { name, backlog, directory })
         })))
     }
 
@@ -571,7 +582,7 @@ mod tests {
         assert!(backlog.state().skipped.clear_if_expired());
         index.add(name);
         let name = backlog.state().choose(&mut index, &BTreeSet::new()).unwrap();
-        let reserved = QueueItemReservation { name, backlog };
+        let reserved = QueueItemReservation { name, backlog, directory: Zxid::ZERO };
         assert!(!reserved.skip_if_oversized((0, 5000)));
     }
 
@@ -676,7 +687,7 @@ mod tests {
         for (is_written, is_missed) in [(true, false), (false, true), (true, true)] {
             backlog.state().missed.clear();
             let name = backlog.state().choose(&mut index, &BTreeSet::new()).unwrap();
-            let reserved = QueueItemReservation { name, backlog: Arc::clone(&backlog) };
+            let reserved = QueueItemReservation { name, backlog: Arc::clone(&backlog), directory: Zxid::ZERO };
             if is_written {
                 backlog.state().on_lock_written(&reserved.name);
             }

@@ -33,7 +33,8 @@ pub(super) struct ClaimedQueueItem {
     pub(super) item: String,
     /// The item's version once this delivery is counted. Every later delivery increments it.
     pub(super) version: i32,
-    /// The lock's data if the item is prefetched, so that its delivery has not been counted yet.
+    /// The data of the item's lock znode: this consumer's name and a GUID. `Some` only if the item is prefetched, in
+    /// which case its delivery count has not been incremented yet.
     pub(super) prefetched_by: Option<Bytes>,
 }
 

@@ -212,6 +212,7 @@ impl<T> DrainableJobConsumer for RunningQueueConsumer<T> {
     // Nothing to do: `SharedQueueConsumerState` has the shutdown signal too, and stops taking items when it fires.
     fn stop_taking(&mut self) {}
 
+    // Also true while `take` holds a slot and waits for an item. The shutdown signal ends that wait.
     fn has_started_jobs(&self) -> bool {
         self.runner.slots.available_permits() < self.runner.concurrency.into()
     }

@@ -175,7 +175,8 @@ impl<'a> PendingDeadLetter<'a> {
 /// Moves an item to the dead letters, unless another consumer has locked it or it has changed since it was read.
 ///
 /// One multi locks, moves and unlocks the item, so an existing lock makes the whole multi fail. Returns `false` if
-/// `read` [is obsolete](QueueItemRead::is_obsolete).
+/// `read` [is obsolete](QueueItemRead::is_obsolete), so that the item must be read again. Returns `true` if the item
+/// was moved, or if another consumer locked, changed or deleted it first.
 pub(super) async fn move_to_dead_letters(
     client: &Client,
     config: &QueueConfig,

@@ -21,7 +21,7 @@ use crate::guard::held::HeldResource;
 use crate::reliable_write::acl::AclForZnodeCopy;
 use crate::session::outage::ShutdownOutageTimeout;
 
-/// The number of operations that start the multi of `remove`: one deletes the lock, and one deletes the item.
+/// The number of deletes (the lock, then the item) at the start of a multi that removes an item.
 const DELETE_OPS: usize = 2;
 
 /// The maximum delivery count that [`QueueDelivery::nack_after`] preserves. Its multi needs one write per delivery.
@@ -58,7 +58,8 @@ pub struct QueueDelivery<T> {
     version: i32,
     /// The version that this consumer has given the lock.
     lock_version: i32,
-    /// The lock's data while the item is prefetched and not yet counted. See [`ClaimedQueueItem::prefetched_by`].
+    /// The data of the item's lock znode: this consumer's name and a GUID. `Some` only for a prefetched item, until
+    /// `count_if_prefetched` takes it to increment the item's delivery count.
     prefetched_by: Option<Bytes>,
     /// Whether settling the item gives up after a session timeout without a server. `Queue::consume` keeps trying,
     /// because the session may survive, and limits only its shutdown.

@@ -50,8 +50,8 @@ impl QueueItemRead {
 
     /// Returns `true` if the item was deleted, replaced or made unreadable. Call this before each attempt to write it.
     ///
-    /// After a recent read, returns `false` without a request, unless `must_check` is set, as it is for a retry, or the
-    /// write would have to wait for a reconnect.
+    /// Returns `false` without a request if the read is recent, the client is connected and `must_check` is not set.
+    /// Retries set `must_check`.
     pub(super) async fn is_obsolete(&self, client: &Client, item: &str, must_check: bool) -> Result<bool, Error> {
         if !must_check && self.started_at.elapsed() < MAX_AGE && client.state() == SessionState::Connected {
             return Ok(false);

@@ -47,6 +47,9 @@
 //! keep it from getting past such a run. Use a stream or `consume` instead. A `try_take` that returns `None` forgets
 //! them too, so the next one reads them and warns again.
 //!
+//! Servers send no event for an unreadable item. A consumer sees such an item only when it lists the queue, for example
+//! after a reconnect or after a minute without changes.
+//!
 //! An item keeps its ACL when it is delayed, handed back, moved to the dead letters or put back. Copying an ACL with
 //! `digest` entries needs admin permission on the item. Without it, the item gets the moving client's default ACL.
 //! The move fails if that default is open although the item's ACL restricts reading or writing, or if the servers no

@@ -37,7 +37,9 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
     /// Returns `None` after `stop` is triggered. A claim in progress is completed first, because dropping it would use
     /// up a delivery.
     pub(super) async fn next_until(&mut self, stop: &RecipeShutdownSignal) -> Result<Option<QueueDelivery<T>>, Error> {
-        let client = self.consumer.config.client().await?;
+        let Some(client) = stop.run_until_requested(self.consumer.config.client()).await.transpose()? else {
+            return Ok(None);
+        };
         let mut session = client.bind_session();
         loop {
             match self.next_in(session, stop).await {
@@ -83,7 +85,8 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
         while !stop.is_requested() {
             let mut changed = pin!(backlog.changed());
             changed.as_mut().enable();
-            let due_in = self.fill(&client, &backlog).await?;
+            // Continue after a stop, because `fill` may already have started a claim.
+            let due_in = stop.run_until_requested(self.fill(&client, &backlog)).await.transpose()?.flatten();
             let Some(first) = self.claims.front_mut() else {
                 stop.run_until_requested(consumer.wait(&backlog, changed, due_in)).await;
                 continue;

@@ -60,7 +60,7 @@ impl SkippedQueueItems {
         self.last_skip = None;
     }
 
-    /// Returns how often the skips have been cleared. An index from an earlier generation may lack items.
+    /// Returns the number of times that the skips were cleared. An index built before the last time may lack items.
     pub(super) fn generation(&self) -> u64 {
         self.generation
     }

@@ -161,7 +161,7 @@ impl<T> QueueItemTaker<T> {
         let path = path::join(&self.config.items(), &reserved.name);
         let read = match QueueItemRead::new(client, &path).await {
             Err(error) if error.is_no_node() => {
-                reserved.record_miss();
+                reserved.record_deletion();
                 return Ok(Some(QueueTakeOutcome::Missed));
             }
             Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
