@@ -1,6 +1,7 @@
 //! Tests for the ambient client after its session expires or it is closed.
 
 use std::assert_matches;
+use std::time::Duration;
 
 use crate::support::{
     AMBIENT_CLIENT_LOCK, TestResult, TestService, client_builder, create_znode, expire_and_wait, soon,
@@ -8,6 +9,7 @@ use crate::support::{
 };
 use futures_util::{FutureExt, poll};
 use menagerie_core::client::CONNECT_VARIABLE;
+use menagerie_recipes::migration::Migration;
 use menagerie_recipes::{Error, GuardLossPolicy, Lock, ambient, init};
 
 /// Set in the process that [`run_in_new_process`] starts.
@@ -77,12 +79,30 @@ fn idle_runtime_does_not_block_the_ambient_client() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the timeout of a migration started only once the ambient client had connected.
+#[tokio::test]
+async fn migration_timeout_covers_connecting_the_ambient_client() -> TestResult {
+    if std::env::var_os(CHILD_VARIABLE).is_some() {
+        let migration = Migration::at("/migrations", "app").timeout(Duration::from_millis(100));
+        assert_matches!(migration.apply().await, Err(Error::Timeout { .. }));
+        return Ok(());
+    }
+    let silent_server = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    let hosts = silent_server.local_addr()?.to_string();
+    run_in_new_process_on("migration_timeout_covers_connecting_the_ambient_client", &hosts).await
+}
+
 /// Runs `test` in a new process, which has no ambient client yet.
 async fn run_in_new_process(test: &str) -> TestResult {
     let service = TestService::start().await?;
+    run_in_new_process_on(test, service.hosts()).await
+}
+
+/// Like [`run_in_new_process`], but the ambient client connects to `hosts`.
+async fn run_in_new_process_on(test: &str, hosts: &str) -> TestResult {
     let mut child = tokio::process::Command::new(std::env::current_exe()?);
     child.arg(test);
-    let output = child.env(CHILD_VARIABLE, "1").env(CONNECT_VARIABLE, service.hosts()).output().await?;
+    let output = child.env(CHILD_VARIABLE, "1").env(CONNECT_VARIABLE, hosts).output().await?;
     assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
     Ok(())
 }

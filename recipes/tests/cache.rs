@@ -504,6 +504,21 @@ async fn excluded_root_that_becomes_readable_keeps_its_descendants() -> TestResu
     Ok(())
 }
 
+/// Regression test: after an excluded root was deleted, the cache kept a child whose deletion had sent no event.
+#[tokio::test]
+async fn deleting_an_excluded_root_removes_its_unreadable_children() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let root = create_znode(&service, "tree").await?;
+    let child = format!("{root}/a");
+    create(&client, &child, "1").await?;
+    let cache = text_cache(&client, &root).without_root().await?;
+    let mut replayer = CacheEventReplayer::synced(&cache).await?;
+    service.set_permissions(&child, "cdwa").await?;
+    client.delete(&child, Version::Any).await?;
+    client.delete(&root, Version::Any).await?;
+    replayer.apply_until("-a").await
+}
+
 /// Regression test: a cache stopped for good if the watch limit was reached when it moved to a new session.
 #[tokio::test]
 async fn cache_recovers_from_the_watch_limit_in_a_new_session() -> TestResult {

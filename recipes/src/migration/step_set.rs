@@ -150,14 +150,18 @@ impl Migration {
 
     async fn run(&self) -> Result<Vec<String>, Error> {
         self.validate()?;
-        let client = ambient::select(self.client.clone(), &self.path).await?;
         let directory = self.directory();
-        let runner =
-            ZnodeMigrationRunner { client: &client, set: &self.set, directory: &directory, steps: &self.steps };
-        let mut lock = AcquireOptions::new(Some(client.clone()), format!("{directory}{LOCK_SUFFIX}"), "migration");
+        let mut lock = AcquireOptions::new(self.client.clone(), format!("{directory}{LOCK_SUFFIX}"), "migration");
         lock.timeout = self.timeout;
-        let (started, mut unreleased) = (Instant::now(), None);
-        let outcome = lock.wait_timeout().apply(runner.run(&lock, &mut unreleased)).await;
+        let (started, wait, mut unreleased) = (Instant::now(), lock.wait_timeout(), None);
+        let migrate = async {
+            let client = ambient::select(self.client.clone(), &self.path).await?;
+            lock.client = Some(client.clone());
+            ZnodeMigrationRunner { client: &client, set: &self.set, directory: &directory, steps: &self.steps }
+                .run(&lock, &mut unreleased)
+                .await
+        };
+        let outcome = wait.apply(migrate).await;
         if let Some(held) = unreleased {
             // A failed or slow release does not affect the outcome. After the timeout it continues in the background.
             lock.timeout = self.timeout.map(|timeout| timeout.saturating_sub(started.elapsed()));

@@ -39,7 +39,8 @@ impl WatchedChildrenCache {
         WatchedChildrenCache { client, path, names, cached, unread, watches }
     }
 
-    /// Creates a cache that lists the children only once per connection, if the server has persistent watches.
+    /// Creates a cache that follows the children with a persistent watch, if the server supports that. It lists them
+    /// again only after it has missed events, or after the parent was created or deleted.
     pub(crate) fn incremental(client: Client, path: String) -> Self {
         WatchedChildrenCache { names: ChildChangeWatch::new(path.clone()), ..WatchedChildrenCache::new(client, path) }
     }
@@ -115,7 +116,7 @@ impl WatchedChildrenCache {
         while !self.names.is_stale()
             && let Poll::Ready(change) = self.names.poll(context)
         {
-            // A cached child's own watch reports its deletion.
+            // A cached child's own watch reports its deletion. If it has become unreadable, only a listing does.
             if let Some(ChildCreatedOrDeleted::Created(name)) = change {
                 self.unread.insert(name);
             }

@@ -270,6 +270,11 @@ impl<T: Send + Sync + 'static> ZnodeMirrorUpdater<T> {
                             }
                             self.scope.is_visible(path).then(|| self.entry(path, &data, stat, known))
                         }
+                        // The descendants of a missing root are gone too, although unreadable ones send no event.
+                        Err(error) if error.is_no_node() && !self.scope.is_visible(path) => {
+                            found.extend(descendants(&known.entries, path).map(|(path, _)| (Arc::clone(path), None)));
+                            None
+                        }
                         // Report the error even for an excluded root, because it makes the whole subtree unreadable.
                         Err(error) => entry_from_error(error)?,
                     };
@@ -372,7 +377,7 @@ fn apply<T>(
             }
             None if existing.is_some() => {
                 // An excluded root has an entry only while reading it fails, so `None` means deleted or readable
-                // again. Keep its descendants: each deleted one gets its own watch event.
+                // again. Keep its descendants: if it was deleted, `read` has reported each of them as missing.
                 let below = descendants(&snapshot.entries, &path).take_while(|_| scope.is_visible(&path));
                 let gone: Vec<_> = below.map(|(path, _)| Arc::clone(path)).collect();
                 for path in gone.into_iter().chain([path]) {
