@@ -134,8 +134,8 @@ impl ClientBuilder {
     /// The session is then in [`SessionState::ConnectedReadOnly`](super::SessionState::ConnectedReadOnly): reads may
     /// return stale data, and writes fail with [`Error::is_read_only`](super::Error::is_read_only). The client probes
     /// the hosts in turn, at an interval that grows from a second to a minute, and moves to the first read-write server
-    /// it finds. A session created on a read-only server exists only there, so the client gets a new session when it
-    /// moves. It keeps its watches.
+    /// it finds. A session created on a read-only server exists only there, so the client gets a new session on every
+    /// reconnect. It keeps its watches.
     ///
     /// Reads may also show uncommitted writes that the next leader discards. A Menagerie server can serve such writes
     /// after a restart, and a ZooKeeper server even without one. A watch need not fire when a write is discarded, so

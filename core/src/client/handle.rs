@@ -120,6 +120,9 @@ impl Client {
     /// its calls fail. Use one for calls that depend on an ephemeral znode, and pass one to a recipe that must stop
     /// when the session ends. Like any handle, it keeps the client open.
     ///
+    /// The exception is a session created on a read-only server, which cannot own ephemeral znodes. A reconnect
+    /// replaces it without an expiry, and the handle continues with a new session ID.
+    ///
     /// ```
     /// # use menagerie_core::client::{Client, Error, Version};
     /// # use menagerie_core::wire::CreateMode;
@@ -319,7 +322,7 @@ impl Client {
     /// # Errors
     /// Fails with [`Error::is_closed`], [`Error::is_session_expired`] or [`Error::is_auth_failed`] if the session has
     /// ended, is closing, or was never established. If the session has expired, the client continues with its new
-    /// session.
+    /// session. If no session was established yet, the client is shut down although the call fails.
     ///
     /// # Cancel safety
     /// Dropping the future after its first poll does not cancel the shutdown.

@@ -110,7 +110,7 @@ impl Error {
     }
 
     /// Returns the client path of the failed call, if it has one. For a multi, this is the path of the operation that
-    /// failed. Returns `None` if the client rejected the arguments of a multi.
+    /// failed. May return `None` if the client rejected the arguments of a multi.
     pub fn path(&self) -> Option<&str> {
         self.inner.path.as_deref().filter(|path| !path.is_empty())
     }

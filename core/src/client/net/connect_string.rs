@@ -53,9 +53,9 @@ fn parse_host(text: &str) -> Result<HostPort, String> {
         if split_ipv6_port(text).is_some() {
             return Err(format!("{text:?} is ambiguous: an IPv6 address with a port needs brackets"));
         }
-        // A bare IPv6 address has no port, but may have a zone suffix such as `%eth0`.
-        let address = text.split_once('%').map_or(text, |(address, _interface)| address);
-        address.parse::<Ipv6Addr>().map_err(|_| format!("{text:?} has more than one port"))?;
+        if !is_ipv6_address(text) {
+            return Err(format!("{text:?} has more than one port"));
+        }
         (text, None)
     } else {
         text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port)))
@@ -80,7 +80,12 @@ fn parse_port(text: &str) -> Option<u16> {
 fn split_ipv6_port(text: &str) -> Option<(&str, &str)> {
     let (address, port) = text.rsplit_once(':')?;
     let is_port = port.len() >= 4 && port.bytes().all(|digit| digit.is_ascii_digit()) && parse_port(port).is_some();
-    (is_port && address.parse::<Ipv6Addr>().is_ok()).then_some((address, port))
+    (is_port && is_ipv6_address(address)).then_some((address, port))
+}
+
+/// Returns `true` for an IPv6 address without brackets, which may have a zone suffix such as `%eth0`.
+fn is_ipv6_address(text: &str) -> bool {
+    text.split_once('%').map_or(text, |(address, _zone)| address).parse::<Ipv6Addr>().is_ok()
 }
 
 /// Returns a corrected version of an invalid connect string, if the correction parses.
@@ -143,6 +148,7 @@ mod tests {
             ("zk://h1:2181,h2:2181/app", "zk:// prefix is not allowed", "h1:2181,h2:2181/app"),
             ("http://localhost:2181/", "http:// prefix is not allowed", "localhost:2181"),
             ("::1:2181", "needs brackets", "[::1]:2181"),
+            ("fe80::2%eth0:2182", "needs brackets", "[fe80::2%eth0]:2182"),
             ("2001:db8::7:12181,h2", "needs brackets", "[2001:db8::7]:12181,h2"),
             ("h1:2181 h2:2181", "separated by commas", "h1:2181,h2:2181"),
             ("h1:2181; h2:2181/app", "separated by commas", "h1:2181,h2:2181/app"),

@@ -61,10 +61,17 @@ impl HostResolver {
         let mut lookup = pin!(self.resolve(name));
         let result = timeout(LOOKUP_TIMEOUT, &mut lookup).await;
         if matches!(result, Ok(Ok(_))) || self.resolves_another_name(name).await {
-            return match result {
+            let result = match result {
                 Ok(completed) => completed,
                 Err(_slow) => lookup.await,
             };
+            // Forget the addresses of a removed server, so that a later DNS outage does not bring them back.
+            return result.inspect_err(|_| {
+                channel.send_if_modified(|state| {
+                    state.addresses.clear();
+                    false
+                });
+            });
         }
         let mut has_warned = false;
         channel.send_if_modified(|state| {
@@ -212,6 +219,7 @@ mod tests {
             };
             let (found, ()) = tokio::join!(resolver.resolve_or_last_known("zk-1"), answer);
             assert_eq!(found.ok(), (!is_dns_up).then(|| addresses.clone()));
+            assert_eq!(removed.borrow().addresses.is_empty(), is_dns_up, "a later outage must not restore the address");
         }
     }
 

@@ -18,7 +18,7 @@ struct DigestMd5ClientExchange {
     step: DigestMd5ExchangeStage,
 }
 
-/// The stage of the exchange, named after the server message that is expected next.
+/// The stage of the exchange: not started, waiting for the server's challenge, or waiting for its final response.
 enum DigestMd5ExchangeStage {
     Begin,
     Challenge,

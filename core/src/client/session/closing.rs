@@ -134,8 +134,8 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
         self.origin == CreatedOrResumedSession::Resumed && self.connections == 0
     }
 
-    /// Returns whether the ensemble may still hold the session. A session created on a read-only server ends with its
-    /// connection.
+    /// Returns whether the ensemble may still hold the session. A session created on a read-only server exists only
+    /// there and owns no znodes, so the client does not reconnect to close it.
     pub(super) fn needs_close_request(&self) -> bool {
         self.id != 0 && self.is_global
     }

@@ -86,10 +86,13 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
             xid => match self.pending.take_matching(xid) {
                 Some(request) => {
                     self.reset_backoff();
-                    self.acknowledge(Some(request.sent_at), header.err);
                     self.advance_last_zxid(header.zxid);
                     request.responder.iter().for_each(|responder| responder.replied(header.zxid));
-                    self.on_reply(now, request, header.err, reader.rest());
+                    let record = reader.rest();
+                    if !reports_expiry(ErrorCode::from_i32(header.err), request.write, &record) {
+                        self.acknowledge(Some(request.sent_at), header.err);
+                    }
+                    self.on_reply(now, request, header.err, record);
                 }
                 None => self.on_out_of_order_reply(now, &header),
             },
@@ -215,8 +218,10 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> 
     /// Records a reply with the error code `err` to a request sent at `sent_at`. Extends `valid_until` if the reply
     /// proves that the session is alive.
     fn acknowledge(&mut self, sent_at: Option<TimeSinceSessionStart>, err: i32) {
-        let is_refused =
-            matches!(ErrorCode::from_i32(err), ErrorCode::SessionClosedRequireSaslAuth | ErrorCode::SessionMoved);
+        let is_refused = matches!(
+            ErrorCode::from_i32(err),
+            ErrorCode::SessionClosedRequireSaslAuth | ErrorCode::SessionMoved | ErrorCode::SessionExpired
+        );
         if self.can_extend_validity() && !is_refused {
             self.valid_until = self.valid_until.max(sent_at.map(|sent_at| sent_at + self.timeout));
         }

@@ -162,6 +162,25 @@ fn refused_resume_does_not_extend_validity() {
     }
 }
 
+/// Regression test: a reply that reported the session's expiry extended `valid_until`.
+#[test]
+fn expiry_reply_does_not_extend_validity() {
+    let mut harness = ClientSessionHarness::connected(1);
+    let valid_until = harness.valid_until();
+    // Events keep the connection open until `valid_until` has passed.
+    for _ in 0..4 {
+        harness.advance(TIMEOUT / 3);
+        harness.notify(3, "/a", 1);
+    }
+    harness.reply(xid::PING, 1, ErrorCode::SessionExpired.code());
+    assert_eq!(harness.valid_until(), valid_until);
+    let call = harness.write();
+    let xid = harness.sent().last().unwrap().xid;
+    harness.reply(xid, 2, ErrorCode::SessionExpired.code());
+    assert_matches!(call.cause(), ClientErrorCause::SessionExpired);
+    assert!(!harness.session.snapshot().expired_early);
+}
+
 #[test]
 fn reconnect_with_a_queued_auth_request_confirms_the_session_behind_it() {
     let mut harness = ClientSessionHarness::connected(2);
