@@ -214,7 +214,8 @@ fn apply(
 fn closing_session(tree: &DataTree, record: &TxnRecord) -> Option<i64> {
     match &record.txn {
         Txn::CloseSession { .. } => Some(record.header.client_id),
-        // A multi without a session is always a batch of deletions for a closing session with many ephemeral znodes.
+        // The leader's own multis have session 0. One that deletes an ephemeral znode is a batch of deletions for a
+        // closing session with many ephemeral znodes.
         Txn::Multi(txns) if record.header.client_id == 0 => txns.iter().find_map(|txn| {
             let Txn::Delete { path } = txn else { return None };
             let NodeKind::Ephemeral(owner) = tree.node(path)?.kind() else { return None };

@@ -35,6 +35,8 @@ pub(super) struct TreeDigestCheckState {
 #[derive(Debug, Default)]
 struct DigestMismatchStreak {
     txns: u64,
+    /// The zxid of the first mismatch, or zero if that preceded the start of serving.
+    first_zxid: Zxid,
     /// The time of the first mismatch, or of the start of serving if that is later, in monotonic milliseconds.
     since_ms: u64,
     is_logged: bool,
@@ -76,10 +78,8 @@ impl Replica {
         }
         let now_ms = self.now.monotonic_ms;
         let is_reliable = self.is_leader() || self.peer.compares_digests();
-        let run = self
-            .digests
-            .mismatches
-            .get_or_insert_with(|| DigestMismatchStreak { since_ms: now_ms, ..Default::default() });
+        let new_run = DigestMismatchStreak { first_zxid: record.header.zxid, since_ms: now_ms, ..Default::default() };
+        let run = self.digests.mismatches.get_or_insert(new_run);
         run.txns += 1;
         let has_lasted =
             run.txns >= MIN_UNCONFIRMED_TXNS && now_ms - run.since_ms >= MIN_UNCONFIRMED_TICKS * self.config.tick_ms;
@@ -162,6 +162,11 @@ impl Replica {
 
     pub(super) fn on_digest_verdict(&mut self, zxid: Zxid, verdict: TreeDigestVerdict) {
         self.digests.refuses_new_clients = verdict == TreeDigestVerdict::Outvoted;
+        // A comparison at a zxid before the first mismatch cannot show that the tree is still correct.
+        let is_outdated = self.digests.mismatches.as_ref().is_some_and(|run| zxid < run.first_zxid);
+        if is_outdated && verdict != TreeDigestVerdict::Outvoted {
+            self.request_verdict();
+        }
         match verdict {
             TreeDigestVerdict::NotCompared => {}
             TreeDigestVerdict::Confirmed | TreeDigestVerdict::Unopposed => {
@@ -169,7 +174,7 @@ impl Replica {
                     tracing::info!(%zxid, ?verdict, "this member's tree is no longer disputed");
                 }
                 if let Some(run) = &mut self.digests.mismatches {
-                    run.is_refuted |= verdict == TreeDigestVerdict::Confirmed;
+                    run.is_refuted |= verdict == TreeDigestVerdict::Confirmed && !is_outdated;
                 }
             }
             TreeDigestVerdict::Disputed if self.digests.is_disputed => {}

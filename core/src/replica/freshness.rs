@@ -119,8 +119,8 @@ impl Replica {
     }
 
     /// Sends a staleness probe to the leader, whose answer retries the postponed connect request of `waiting`. Sends
-    /// nothing if a role change is queued, or if the oldest probe is overdue. Reports the latter to Zab, unless this
-    /// member has been idle.
+    /// nothing if a role change is queued, or if the oldest probe is overdue. If a probe is overdue and this member has
+    /// been busy throughout, reports to Zab that it cannot keep up.
     pub(super) fn probe_for(&mut self, waiting: Option<ConnId>) {
         let now_ms = self.now.monotonic_ms;
         self.freshness.next_probe_ms = now_ms + (self.config.tick_ms / 2).max(1);

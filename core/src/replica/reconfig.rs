@@ -1,7 +1,8 @@
 //! Validation of reconfig requests, and upkeep of the `/zookeeper/config` znode.
 //!
 //! The checks run in the same order as in ZooKeeper, because the first one to fail determines the error code.
-//! ZooKeeper checks the client's permission last, so `NOAUTH` replaces a rejection that is marked `is_menagerie_only`.
+//! ZooKeeper checks the client's permission last. If a request fails a check that only Menagerie has, a client without
+//! permission gets `NOAUTH`, as it would from ZooKeeper.
 //! Zab activates a new configuration; the server updates its files and listening addresses.
 
 use std::collections::BTreeSet;
@@ -280,8 +281,8 @@ fn entries(list: Option<&String>) -> impl Iterator<Item = &str> {
     list.map_or_default(String::as_str).split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
-/// Checks the size of the request's lists, and the ids in their `server.N` entries. A current member keeps its id even
-/// if it is out of range, because that member runs ZooKeeper.
+/// Checks the size of the request's lists, and the ids in their `server.N` entries. A current member may have an id
+/// that is out of range: Menagerie cannot start with such an id, so that member must be a ZooKeeper server.
 fn check_size_and_ids(current: &EnsembleConfig, request: &ReconfigRequest) -> Result<(), String> {
     let lists = [&request.joining, &request.leaving, &request.new_members];
     if lists.into_iter().flatten().map(String::len).sum::<usize>() > MAX_LIST_BYTES {

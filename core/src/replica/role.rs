@@ -67,8 +67,8 @@ impl Replica {
         self.outputs.extend(connections.map(|conn| ReplicaOutput::Close { conn }));
     }
 
-    /// Takes over as leader. Every session gets its full timeout again, because the time of its last activity on the
-    /// previous leader is unknown.
+    /// Takes over as leader. Every session's timeout starts again, because the time of its last activity on the
+    /// previous leader is unknown. A renegotiated timeout is not logged, so the session's first timeout applies.
     fn start_leading(&mut self) {
         // Earlier leaders' proposals may have been applied since the election began, so rebuild the pending tree.
         self.reset_pending();

@@ -194,8 +194,8 @@ fn precheck_path(path: &str) -> Result<(), ErrorCode> {
     if path.contains('/') && !path.contains('\0') { Ok(()) } else { Err(ErrorCode::BadArguments) }
 }
 
-/// Appends the ten-digit sequence number to `path`. As in ZooKeeper, the parent's counter stops at 2^31 − 1, so later
-/// sequential creates all get that number.
+/// Appends the ten-digit sequence number to `path`. As in ZooKeeper, the parent's counter stops at 2^31 − 1. From then
+/// on, every sequential create uses that number, and fails with `NODEEXISTS` if the name is taken.
 fn sequential_path(path: &str, counter: i32) -> String {
     format!("{path}{counter:010}")
 }

@@ -2,6 +2,7 @@
 
 use super::ensemble::ReplicaTestEnsemble;
 use super::*;
+use crate::wire::quorum::TreeDigestVerdict;
 use crate::wire::txn::{DIGEST_VERSION, TxnDigest};
 use crate::zab::{InMemoryTxnLogTail, LogEntry, ZabEpochState};
 
@@ -33,6 +34,21 @@ fn wrong_digests_from_the_leader_discard_no_tree() {
     let status = ensemble.member(follower).shared.tree_status();
     assert_eq!(status, TreeIntegrityStatus::Exact, "a quorum has confirmed the tree");
     assert!(ensemble.connect(follower, CONN, 0).is_some());
+}
+
+/// Regression test: the verdict of a comparison that preceded a mismatch made the member trust its tree again.
+#[test]
+fn earlier_verdict_does_not_clear_a_later_mismatch() {
+    let mut ensemble = ReplicaTestEnsemble::new();
+    let follower = ensemble.follower();
+    let replica = &mut ensemble.member(follower).replica;
+    let (compared, mismatched) = (replica.applied, Zxid(replica.applied.0 + 1));
+    replica.check_digest(&TxnRecord::from_bytes(&claim(mismatched, 7)).unwrap(), 8);
+    for (zxid, status) in [(compared, TreeIntegrityStatus::Suspect), (mismatched, TreeIntegrityStatus::Exact)] {
+        replica.on_digest_verdict(zxid, TreeDigestVerdict::Confirmed);
+        assert_eq!(replica.shared.tree_status(), status);
+        assert_eq!(replica.digests.refuses_new_clients, zxid == compared);
+    }
 }
 
 #[test]
