@@ -47,12 +47,7 @@ impl InboundPeerIdentity {
     )]
     pub(super) async fn authorize(&self, shared: &QuorumTransportState, id: ServerId) -> io::Result<()> {
         let address = self.address.ok_or(io::ErrorKind::NotConnected)?;
-        if !shared.may_join(id) {
-            return Err(io::Error::other(format!(
-                "server {id} at {address} is not a member: add it with reconfig or a server.{id} line, or list it in \
-                 quorum.allowedObservers"
-            )));
-        }
+        check_membership(shared, id, address)?;
         #[cfg(feature = "tls")]
         if let Some(certificate) = &self.certificate
             && shared.settings.requires_authentication()
@@ -66,7 +61,19 @@ impl InboundPeerIdentity {
                     hosts.join(" or ")
                 )));
             }
+            // A reconfig may have removed the server during the DNS lookups.
+            check_membership(shared, id, address)?;
         }
         Ok(())
     }
+}
+
+fn check_membership(shared: &QuorumTransportState, id: ServerId, address: IpAddr) -> io::Result<()> {
+    if shared.may_join(id) {
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "server {id} at {address} is not a member: add it with reconfig or a server.{id} line, or list it in \
+         quorum.allowedObservers"
+    )))
 }

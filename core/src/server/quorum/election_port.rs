@@ -241,6 +241,10 @@ impl ElectionPeerTable {
             ElectionPortEvent::GreetingReceived { greeting, input, stream } => {
                 self.on_greeting(greeting, input, stream);
             }
+            // The peer was removed while this server was connecting, so `CloseUnlisted` may have run already.
+            ElectionPortEvent::Dialled { peer, .. } if !self.shared.may_join(peer) => {
+                self.on_dial_failed(peer, &io::Error::other("the server is no longer a member"));
+            }
             ElectionPortEvent::Dialled { peer, stream, input } => {
                 self.clear_dialling(peer);
                 self.open(peer, stream, input);

@@ -155,7 +155,7 @@ impl QuorumLinks {
 
     /// Connects to the leader's quorum port. Executes [`crate::zab::ZabOutput::Connect`].
     ///
-    /// Cancels any attempt still in progress; no result is reported for the cancelled attempt.
+    /// Cancels any attempt still in progress. An attempt that has just finished may still report its result.
     pub(crate) fn connect(self: &Arc<Self>, leader: ServerId) {
         let superseded = CancellationToken::new();
         let earlier = std::mem::replace(&mut *self.dialling.lock(), superseded.clone());

@@ -56,8 +56,7 @@ impl QuorumAuthConfig {
     /// Authenticates the peer of an incoming connection. The peer has at most `timeout` to start its login, and
     /// `timeout` again to finish it.
     ///
-    /// `input` holds the bytes already read from `stream` and, on return, any bytes read past the exchange. `hosts` are
-    /// the members' hosts.
+    /// `input` holds the bytes already read from `stream` and, on return, any bytes read past the exchange.
     ///
     /// # Errors
     /// The peer did not authenticate as a member and `quorum.auth.serverRequireSasl` is on, or the connection failed.

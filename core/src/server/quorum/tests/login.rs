@@ -4,6 +4,7 @@ use super::*;
 use crate::security::sasl::DigestMd5Credentials;
 use crate::server::config::QuorumAuthMechanism;
 use crate::server::quorum::security::PeerStream;
+use crate::server::quorum::{REMOVAL_DELAY, election_connection};
 use crate::wire::quorum::QUORUM_AUTH_MAGIC;
 
 /// A member's step in the rolling upgrade to SASL: disabled, enabled, used on outgoing connections, or required.
@@ -155,4 +156,23 @@ async fn login_wire_format_matches_zookeeper() {
 fn unexpected_login_may_be_a_late_one() {
     let error = crate::server::quorum::login::reject_unexpected_login(&QUORUM_AUTH_MAGIC).unwrap_err().to_string();
     assert!(error.contains("enableSasl") && error.contains("late"), "{error}");
+}
+
+/// Regression test: a connection whose login ended after the peer had been removed stayed open.
+#[tokio::test]
+async fn server_that_is_removed_during_its_login_is_disconnected() {
+    let network = network();
+    let members = ensemble(&network, 2);
+    let listener = tokio::net::TcpListener::bind(format!("{network}.1:{ELECTION_PORT}")).await.unwrap();
+    let member = start_at_step(2, &members, SaslRolloutStep::Required).await;
+    member.quorum.notify(1, &vote(2, 1));
+    let mut stream = PeerStream::Left(listener.accept().await.unwrap().0);
+    let (.., mut input) = election_connection::greeting(&mut stream).await.unwrap();
+    member.quorum.set_members(&format!("server.2={network}.2:{QUORUM_PORT}:{ELECTION_PORT}").parse().unwrap());
+    tokio::time::sleep(REMOVAL_DELAY + REMOVAL_DELAY / 4).await;
+    let auth = settings_with_auth(1, &members, SaslRolloutStep::Required, "secret").auth.unwrap();
+    // On a very slow machine, the member may have given up the login.
+    let _login = auth.authenticate_incoming(&member.quorum.shared, &mut stream, &mut input, TEST_TIMEOUT).await;
+    let closed = async { while stream.read_buf(&mut input).await.is_ok_and(|read| read > 0) {} };
+    tokio::time::timeout(TEST_TIMEOUT, closed).await.unwrap();
 }
