@@ -101,6 +101,19 @@ async fn write_requires_login_csrf_token_and_same_origin() {
     assert_response(&console.get("sessions", SAME_ORIGIN), "200", "Sessions <small>1<");
     assert_response(&console.post("logout", &ann, &token), "303", "Max-Age=0");
     assert_response(&create(&ann, &token), "403", "Log in first");
+    // Without a login, a form has a lower size limit, which has nothing to do with `jute.maxbuffer`.
+    assert_response(&create(&ann, &format!("{token}&data={}", "x".repeat(17 << 10))), "403", "Log in first");
+    console.server.stop().await;
+}
+
+/// Regression test: if the znode had been deleted meanwhile, the error page did not contain the user's input.
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_form_keeps_the_input_if_its_znode_is_gone() {
+    let (console, _client) = ConsoleTestServer::with_client("console.writable=true").await;
+    let (ann, token) = log_in(&console, ANN_LOGIN);
+    let fields = "path=/gone&version=0&czxid=1&data=typed-by-ann";
+    assert!(console.post("edit", &ann, &format!("{token}&{fields}")).contains("typed-by-ann</textarea>"));
+    assert!(!console.post("edit", &ann, fields).contains("typed-by-ann"), "input without the CSRF token is ignored");
     console.server.stop().await;
 }
 

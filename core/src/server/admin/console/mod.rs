@@ -101,15 +101,22 @@ impl WebConsoleState {
     ) -> Result<HttpResponse, ConsoleError> {
         security::check_origin(&request)?;
         let has_data = matches!(&*console_request.page, "edit" | "create" | "acl" | "delete");
-        let permit = if has_data && console_request.check_writable().is_ok() {
+        let refusal = console_request.check_writable().err().filter(|_| has_data);
+        let permit = if has_data && refusal.is_none() {
             Some(Arc::clone(&self.writing).acquire_owned().await.map_err(|_| ConsoleError::Stopping)?)
         } else {
             None
         };
         // A data byte takes at most six bytes in a form: browsers submit a newline as `%0D%0A`.
         let max_data_bytes = if permit.is_some() { self.context.config.jute_maxbuffer.saturating_mul(6) } else { 0 };
-        console_request.params =
-            ConsoleRequestParams::from_form(&mut request, max_data_bytes.saturating_add(MAX_SHORT_FORM_BYTES)).await?;
+        let max_bytes = max_data_bytes.saturating_add(MAX_SHORT_FORM_BYTES);
+        console_request.params = match ConsoleRequestParams::from_form(&mut request, max_bytes).await {
+            // The lower limit applied because this user may not write, so report that refusal instead of the size.
+            Err(ConsoleError::RequestTooLarge) if refusal.is_some() => {
+                return self.render(console_request, refusal).await;
+            }
+            params => params?,
+        };
         // A login is not spawned, so that disconnecting during its delay cancels it.
         if console_request.page == "login" {
             let done = actions::handle_form(&console_request).await;

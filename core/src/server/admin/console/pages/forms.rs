@@ -78,6 +78,17 @@ pub(super) fn change(request: &ConsoleRequest) -> Result<Html, ConsoleError> {
     })
 }
 
+/// Renders the input of a rejected form that cannot be shown again, for example because its znode was deleted.
+pub(super) fn unsaved_input(request: &ConsoleRequest) -> Html {
+    html! {
+        @for (name, label, rows) in [("data", "Your unsaved data", 12), ("acl", "Your unsaved ACL", 4)] {
+            @if submitted(request, name).is_some_and(|input| !input.is_empty()) {
+                div.card.form { label { (label) (text_area(request, name, rows, "")) } }
+            }
+        }
+    }
+}
+
 /// Returns the value submitted for a field of a rejected form. Requires the CSRF token, so a link from another site
 /// cannot prefill a form.
 fn submitted<'a>(request: &'a ConsoleRequest, name: &str) -> Option<&'a str> {

@@ -45,6 +45,7 @@ pub(super) fn render(request: &ConsoleRequest, form_error: Option<&ConsoleError>
             Err(error) if error.needs_login() => (forms::login(request)),
             Err(_) => (components::breadcrumbs(request.params.path().unwrap_or("/"))),
         }
+        @if form_error.is_some() && content.is_err() { (forms::unsaved_input(request)) }
     };
     let status = error.map_or(StatusCode::OK, ConsoleError::status);
     response(status, HTML, layout::frame(request, &main).into_string())
