@@ -1,6 +1,10 @@
 //! Tests the checks that `menagerie backup` and `menagerie restore` make before they transfer data.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
 use crate::offline_files;
 use crate::program::{assert_fails, menagerie, menagerie_with, run_with_code, stderr, write_config};
 
@@ -14,6 +18,32 @@ fn backup_replaces_only_a_regular_file() {
     for (target, code, expected) in [(&link, 2, "regular file"), (&file, 1, "no answer")] {
         assert_fails(menagerie_with("backup --server http://127.0.0.1:1").arg(target), code, expected);
     }
+}
+
+/// Regression test: in a directory that it could not open for an fsync, `backup` failed only after it had replaced the
+/// previous backup.
+#[test]
+fn backup_checks_the_directory_before_the_download() {
+    let mut command = menagerie();
+    if rustix::process::geteuid().is_root() {
+        // Drop the capabilities with which root may read any directory.
+        let without_capabilities = || {
+            let mut setpriv = Command::new("setpriv");
+            setpriv.arg("--bounding-set=-dac_override,-dac_read_search");
+            setpriv
+        };
+        if !without_capabilities().arg("true").status().is_ok_and(|status| status.success()) {
+            eprintln!("skipped: root cannot drop its capabilities");
+            return;
+        }
+        command = without_capabilities();
+        command.arg(menagerie().get_program());
+    }
+    let home = tempfile::tempdir().unwrap();
+    std::fs::set_permissions(home.path(), Permissions::from_mode(0o300)).unwrap();
+    command.args(["backup", "--server", "http://127.0.0.1:1"]).arg(home.path().join("b"));
+    assert_fails(&mut command, 1, "Permission denied");
+    std::fs::set_permissions(home.path(), Permissions::from_mode(0o700)).unwrap();
 }
 
 /// Regression test: if the port in the `--server` URL was out of range, `backup` sent its request, with the super

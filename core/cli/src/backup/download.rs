@@ -21,7 +21,7 @@ use crate::text::positive;
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Requires the super user: pass user:password in --auth-file or MENAGERIE_AUTH, or use a client \
-                  certificate.\n\nExit codes: 0 backup verified and saved, 1 no backup was saved, 2 bad arguments."
+                  certificate.\n\nExit codes: 0 backup verified and saved, 1 no backup was saved durably, 2 bad arguments."
 )]
 pub struct BackupCliOptions {
     /// Regular file to write, not a link or a pipe; an existing file is replaced only once the new backup is complete
@@ -57,6 +57,8 @@ pub(super) async fn run(options: &BackupCliOptions) -> Result<String, BackupComm
         ));
     }
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    // Open the directory for the final fsync now, so that a missing permission is reported before anything is replaced.
+    let directory = File::open(dir).map_err(BackupCommandError::file(dir))?;
     // `NamedTempFile` creates the file readable by its owner only.
     let mut file = NamedTempFile::new_in(dir).map_err(BackupCommandError::file(dir))?;
     let timed_out = |_| BackupCommandError::TimedOut { url: options.server.to_string(), limit: idle_timeout };
@@ -74,7 +76,7 @@ pub(super) async fn run(options: &BackupCliOptions) -> Result<String, BackupComm
     file.as_file().sync_all().map_err(BackupCommandError::file(path))?;
     let backup = read_backup(file.path(), options.allow_fuzzy).await?;
     file.persist(path).map_err(|failed| BackupCommandError::file(path)(failed.error))?;
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(BackupCommandError::file(dir))?;
+    directory.sync_all().map_err(|source| BackupCommandError::NotDurable { path: path.clone(), source })?;
     Ok(format!("{}: {}", path.display(), describe(&backup)))
 }
 

@@ -34,6 +34,11 @@ pub(super) enum BackupCommandError {
     Refused { url: String, status: hyper::StatusCode, reason: String },
     #[error("the download was interrupted: {0}. No file was saved")]
     DownloadInterrupted(io::Error),
+    #[error(
+        "{} was saved, but may be lost in a crash: cannot fsync its directory: {source}. Check the disk, and try again",
+        path.display()
+    )]
+    NotDurable { path: PathBuf, source: io::Error },
     #[error("interrupted; nothing was changed")]
     Interrupted,
     #[error("{0}. Nothing was changed")]

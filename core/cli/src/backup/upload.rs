@@ -2,7 +2,8 @@
 //!
 //! First every member receives, verifies and stores the backup, while the ensemble keeps serving its old data. A
 //! failure in this phase changes nothing. Then every member commits the backup and halts. The members restart only when
-//! every commit has been attempted, so that a restored member does not sync with a leader that has yet to commit.
+//! every commit has been attempted, or after `admin.idleTimeout`. A member that restarts early refuses a leader that
+//! still has the old data.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -138,7 +139,7 @@ impl RestoreToServersArgs {
             }
             lines.push(format!("{url}: {after}"));
         }
-        // The uploads take long enough for another restore to replace or delete a staged file, or for a reconfig.
+        // The uploads take long enough for another restore to replace a staged file, or for a reconfig or an election.
         for (url, checked) in self.server.iter().zip(&statuses) {
             let status = self.status(url).await?;
             if status.staged_zxid != Some(zxid.0) {
@@ -147,6 +148,11 @@ impl RestoreToServersArgs {
             if status.members != checked.members {
                 let reason =
                     format!("the member list of {url} changed during the upload; check --server, and try again");
+                return Err(BackupCommandError::WrongServers(reason));
+            }
+            // Such a member would refuse the commit, after others have accepted it.
+            if status.epoch >= zxid.epoch() {
+                let reason = format!("{url} reached epoch {} during the upload; raise --epochs-ahead", status.epoch);
                 return Err(BackupCommandError::WrongServers(reason));
             }
         }

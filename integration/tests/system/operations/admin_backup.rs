@@ -236,6 +236,24 @@ async fn reconfig_during_the_uploads_aborts_the_restore() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a member that reached the backup's new epoch during the uploads refused the commit, but the other
+/// members were restored.
+#[tokio::test(flavor = "multi_thread")]
+async fn new_epoch_during_the_uploads_aborts_the_restore() -> TestResult {
+    let (home, (builder, ports)) = (tempfile::tempdir()?, http::three_members()?);
+    let ensemble = builder.start()?;
+    let file = backup(ports[0], &home)?.file;
+    let epoch_file = ensemble.member(1).version_dir().join("acceptedEpoch");
+    // Member 1 accepts a new epoch while member 3 receives the backup.
+    let accept_epoch = move || {
+        let epoch_file = epoch_file.clone();
+        async move { Ok(std::fs::write(epoch_file, "1000")?) }
+    };
+    let urls = [ports[0], ports[1], before_staging(ports[2], accept_epoch).await?];
+    restore_running(&file, &urls, &["--epochs-ahead", "1"])?.assert_exit(1, "reached epoch 1000");
+    Ok(())
+}
+
 /// Regression test: a second `menagerie restore` that failed deleted the files that the first had staged. The first
 /// then restored only some of the members.
 #[tokio::test(flavor = "multi_thread")]
