@@ -76,8 +76,12 @@ impl StatusTimeoutOptions {
 /// Prints all members. Returns the exit code: like `zkServer.sh status`, 0 if the named servers are serving and 1
 /// otherwise. The other members need not serve, so that a script can check one member during a rolling restart. A named
 /// server also fails if it is in read-only mode, or not in the same ensemble as another one. The exit code is
-/// also 1 if the output cannot be written.
+/// also 1 if the output cannot be written, and 2 if `--login` is malformed.
 pub(crate) async fn status(options: &StatusCliOptions) -> u8 {
+    if let Err(error) = options.ensemble.login.scheme_and_user() {
+        note!("error: {error}");
+        return 2;
+    }
     let passes = |members: &Vec<PolledMemberStatus>| {
         members.iter().filter(|it| it.is_named).all(|it| it.has_quorum() && it.conflict.is_none())
     };

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
-use menagerie_core::wire::{CreateMode, OpCode, Perms};
+use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -116,7 +116,8 @@ async fn import_never_writes_a_masked_digest() {
     let shell = start_with_protected_znode().await;
     // This session has no admin permission, so the server masks the digest.
     shell.run("export /a a.jsonl", 0);
-    shell.run("import a.jsonl", 0);
+    let warning = stderr(&shell.run("import a.jsonl", 0));
+    assert!(warning.contains("cannot compare the digests in 1 ACL(s)"), "{warning}");
     shell.run("--auth-file bob import -o a.jsonl", 1);
     shell.run("--auth-file bob set /a new", 0);
     shell.run("import a.jsonl /b", 1);
@@ -630,6 +631,29 @@ async fn import_warns_if_it_cannot_restore_a_sequence_counter() {
     let warns = |args| stderr(&shell.run(args, 0)).contains("sequential creates in /");
     assert!(warns("import q.jsonl /r"));
     assert!(!warns("import q.jsonl /new"), "the counter is restored before the final ACL is set");
+}
+
+/// Regression test: after 20 warnings, `import` did not mention further counters that it could not restore.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_counts_the_unrestored_counters_that_it_does_not_list() {
+    let shell = CliFixture::start().await;
+    let client = shell.client().await;
+    shell.run_all(&["create /from", "create /to"]);
+    for number in 0..21 {
+        // Both directories have the child number 1, but only the source's counter is past it.
+        let (from, to) = (format!("/from/{number}"), format!("/to/{number}"));
+        let children = [format!("{from}/other"), format!("{from}/item-0000000001"), format!("{to}/item-0000000001")];
+        for path in [&from, &to].into_iter().chain(&children) {
+            client.create(path, "", CreateMode::Persistent).await.unwrap();
+        }
+        client.delete(&children[0], -1).await.unwrap();
+        for path in [&from, &to] {
+            client.set_acl(path, Acl::read_only(), -1).await.unwrap();
+        }
+    }
+    shell.run("export /from all.jsonl", 0);
+    let warnings = stderr(&shell.run("import all.jsonl /to", 0));
+    assert!(warnings.contains("the counters of 1 more znode(s) were not restored"), "{warnings}");
 }
 
 /// Regression test: a dry run into a new destination did not warn that a counter was too large to restore.

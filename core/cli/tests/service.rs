@@ -416,6 +416,12 @@ fn status_names_a_leader_that_serves_no_clients() {
     assert!(status.status.success() && stderr(&status).matches("leaderServes=no").count() == 1, "{status:?}");
 }
 
+/// Regression test: a malformed `--login` was retried until `--wait` ended, and then looked like a failed server.
+#[test]
+fn status_rejects_a_malformed_login_as_a_bad_argument() {
+    assert_fails(&mut menagerie_with("status --server 127.0.0.1:1 --login bob"), 2, "--login takes");
+}
+
 /// Regression test: a timeout of 0 was accepted, and made every server look unreachable.
 #[test]
 fn options_reject_a_meaningless_zero() {

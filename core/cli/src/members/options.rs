@@ -39,7 +39,7 @@ pub(crate) struct EnsembleConnectOptions {
     servers: TargetServerOptions,
 
     #[command(flatten)]
-    login: PasswordLoginOptions,
+    pub(crate) login: PasswordLoginOptions,
 
     /// Authenticate with SASL, using the `Client` section of this JAAS file
     #[arg(long, value_name = "FILE")]

@@ -44,11 +44,20 @@ impl PasswordLoginOptions {
         if let Some(file) = &self.auth_file {
             return Ok(builder.auth("digest", self.cached(|| read_first_line(file))?));
         }
-        let Some(identity) = &self.identity else { return Ok(builder) };
-        let parts = identity.split_once(':').filter(|(_, user)| !user.is_empty() && !user.contains(':'));
-        match parts {
-            Some(("digest", user)) => Ok(builder.auth("digest", format!("{user}:{}", self.password(identity)?))),
-            Some(("sasl", user)) => Ok(builder.sasl(user, self.password(identity)?)),
+        let Some((scheme, user)) = self.scheme_and_user()? else { return Ok(builder) };
+        let password = self.password(&format!("{scheme}:{user}"))?;
+        Ok(if scheme == "sasl" {
+            builder.sasl(user, password)
+        } else {
+            builder.auth(scheme, format!("{user}:{password}"))
+        })
+    }
+
+    /// Parses `--login`, if it was given. Fails unless it is `digest:USER` or `sasl:USER`.
+    pub(crate) fn scheme_and_user(&self) -> Result<Option<(&str, &str)>, ShellError> {
+        let Some(identity) = &self.identity else { return Ok(None) };
+        match identity.split_once(':').filter(|(_, user)| !user.is_empty() && !user.contains(':')) {
+            parts @ Some(("digest" | "sasl", _)) => Ok(parts),
             // The value is not repeated, because it may contain a password.
             _ => Err(ShellError::usage("--login takes digest:USER or sasl:USER, without the password")),
         }

@@ -323,6 +323,8 @@ fn shell_logs_in_with_a_password_from_a_file_or_the_environment() -> TestResult 
     std::fs::write(directory.path().join("auth"), SUPER_USER)?;
     for (arguments, expected) in [
         ("--login digest:super --password-file password setlimit ip:10.0.0.7 5", "ip:10.0.0.7 is limited to 5 "),
+        // Regression test: this also changed the ACL of `/zookeeper/limits`, which disabled all limits.
+        ("--auth-file auth setAcl -R / world:anyone:cdrwa", ""),
         ("--auth-file auth listlimits", "ip:10.0.0.7 5/s\n"),
         ("--login digest:super dellimit ip:10.0.0.7", "error: Only the super user may do this. "),
         ("--login sasl:ann dellimit ip:10.0.0.7", "ip:10.0.0.7 is no longer limited.\n"),

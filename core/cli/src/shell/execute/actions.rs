@@ -5,6 +5,7 @@ use menagerie_core::wire::proto::{IdentityRateLimit, OperatorAction, OperatorAct
 use serde_json::json;
 
 use super::{ShellCommandRunner, ShellExecutionError, ShellExecutionResult};
+use crate::shell::error::ShellError;
 use crate::shell::output::{ShellOutputWriter, write_json};
 
 impl ShellCommandRunner<'_> {
@@ -14,9 +15,7 @@ impl ShellCommandRunner<'_> {
             return Err(ShellExecutionError::Refused(message.to_owned()));
         };
         if err != 0 {
-            let is_denied = err == ErrorCode::NoAuth.code();
-            let hint = if is_denied { "\n  hint: `help addauth` lists the ways to log in" } else { "" };
-            return Err(ShellExecutionError::Refused(message + hint));
+            return Err(action_error(ErrorCode::from_i32(err), message));
         }
         match (*action == OperatorAction::ListRateLimits, self.format.json) {
             (false, false) => writeln!(out, "{message}")?,
@@ -32,5 +31,30 @@ impl ShellCommandRunner<'_> {
             }
         }
         Ok(())
+    }
+}
+
+fn action_error(code: ErrorCode, message: String) -> ShellExecutionError {
+    match code {
+        // The action may still take effect, so the exit code must not say that it was rejected.
+        ErrorCode::OperationTimeout => ShellError::no_connection(message).into(),
+        ErrorCode::NoAuth => {
+            ShellExecutionError::Refused(message + "\n  hint: `help addauth` lists the ways to log in")
+        }
+        _ => ShellExecutionError::Refused(message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::assert_matches;
+
+    use super::*;
+
+    /// Regression test: the exit code was 1, which means that the action was rejected.
+    #[test]
+    fn action_with_an_unknown_outcome_exits_with_3() {
+        let error = action_error(ErrorCode::OperationTimeout, String::new());
+        assert_matches!(error, ShellExecutionError::Other(error) if error.exit_code() == 3);
     }
 }

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use menagerie_core::client::{Client, CreateOptions, Error, Version};
 use menagerie_core::inspect::text::hex_dump;
-use menagerie_core::wire::path::join;
+use menagerie_core::replica::rate_limits::LIMITS_PATH;
+use menagerie_core::wire::path::{join, parent};
 use menagerie_core::wire::{Acl, ErrorCode, Stat};
 use serde_json::json;
 
@@ -203,7 +204,15 @@ impl ShellCommandRunner<'_> {
         // A lagging server would omit recent znodes, which would keep their ACLs.
         self.client.sync(path).await?;
         let mut walk = self.client.walk(path);
+        let is_rate_limit = |path: &str| {
+            let path = self.client.complete_path(path);
+            path == LIMITS_PATH || parent(&path) == LIMITS_PATH
+        };
         while let Some(node) = walk.next().await.transpose()? {
+            // Servers stop enforcing the rate limits once the ACL of their directory has changed.
+            if is_rate_limit(&node.path) && !is_rate_limit(path) {
+                continue;
+            }
             // Like the walk, skip a descendant that another client has deleted meanwhile.
             if let Err(error) = self.client.set_acl(&node.path, acl.to_vec(), version).await
                 && !(error.is_no_node() && node.depth > 0)

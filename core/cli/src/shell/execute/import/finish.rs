@@ -98,7 +98,12 @@ impl SubtreeImport<'_> {
         }
         let wanted = record.acl().map_err(ShellError::refused)?;
         // The exported ACL must not expose data that the second pass failed to replace.
-        if lacks_exported_data || is_same_acl(&existing, &wanted) {
+        if lacks_exported_data {
+            return Ok(());
+        }
+        if is_same_acl(&existing, &wanted) {
+            // Two masked digests look equal even if their passwords differ.
+            self.unverified_acls += u64::from(has_masked_digest(&existing));
             return Ok(());
         }
         if has_masked_digest(&wanted) {
@@ -147,8 +152,8 @@ impl SubtreeImport<'_> {
         {
             match call.await {
                 Ok(_) => self.count(index, ZnodeImportOutcome::Updated),
-                // The hash was masked and the ACLs may be equal, so this is not a failure. The write is tried because a
-                // session with admin permission sees `x` only if it is really stored, and must then replace it.
+                // Without admin permission, the server masks hashes as `x`, so the ACLs may be equal and this is not a
+                // failure. The write is still tried, because the stored hash may literally be `x`.
                 Err(error) if may_match && is_denied(&error) => self.unverified_acls += 1,
                 Err(error) => self.record_failure(index, &path, error)?,
             }
@@ -176,6 +181,10 @@ impl SubtreeImport<'_> {
             if failures <= MAX_REPORTED {
                 warn_not_restored(directory, &describe(&error, directory), &progress);
             }
+        }
+        if failures > MAX_REPORTED {
+            let unlisted = failures - MAX_REPORTED;
+            progress.suspend(|| note!("warning: the counters of {unlisted} more znode(s) were not restored either"));
         }
         Ok(())
     }
