@@ -125,8 +125,8 @@ impl Ensemble {
         }
     }
 
-    /// Kills a member as a crash would, without notifying peers or clients. Acknowledged writes stay on disk. A
-    /// paused member does not process the events that were queued during the pause.
+    /// Kills a member as a crash would: its connections close, and a leader does not resign first. Acknowledged writes
+    /// stay on disk. A paused member does not process the events that were queued during the pause.
     ///
     /// Returns once all its tasks and threads have exited. The member stops even if this future is dropped.
     pub async fn kill(&mut self, id: ServerId) {

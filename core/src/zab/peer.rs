@@ -383,8 +383,8 @@ impl ZabPeer {
         Ok(())
     }
 
-    /// Dispatches an input that only a leader or a learner handles, and ignores it if it does not apply to the current
-    /// role. Session touches are buffered in any role.
+    /// Dispatches the remaining inputs. `Touched`, `DigestMismatch` and `Purging` take effect in any role. The others
+    /// are ignored unless they apply to the current role.
     fn dispatch_to_role(&mut self, now_ms: u64, input: ZabInput) -> Result<(), RoleExitReason> {
         match (&mut self.state, input) {
             (ZabRoleState::Learning(learner), ZabInput::Touched(touches)) => {

@@ -160,8 +160,8 @@ impl RunningChildCommand {
         self.is_shutting_down
     }
 
-    /// Returns `true` if [`wait`](RunningChildCommand::wait) has seen the command exit by itself or after a signal
-    /// other than SIGKILL. The command's children may still be running.
+    /// Returns `true` if [`wait`](RunningChildCommand::wait) saw the command exit before this runner sent SIGKILL. The
+    /// command's children may still be running.
     pub(crate) fn has_exited(&self) -> bool {
         self.children_deadline.is_some()
     }
@@ -227,9 +227,8 @@ impl RunningChildCommand {
         Ok(status)
     }
 
-    /// Returns the exit status if the command has already exited without a shutdown signal, and
-    /// [`wait`](RunningChildCommand::wait) returns by `deadline`. Its remaining processes may still be writing its
-    /// output.
+    /// If the command has already exited without a shutdown signal, waits for its remaining processes, which may be
+    /// writing its output, and returns its status. Returns `None` otherwise, or if the wait passes `deadline`.
     pub(crate) async fn status_if_finished(&mut self, deadline: Instant) -> Option<ExitStatus> {
         if self.is_shutting_down || !matches!(self.child.try_wait(), Ok(Some(_))) {
             return None;

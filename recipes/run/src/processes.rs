@@ -219,7 +219,8 @@ impl ProcfsProcess {
         Ok(environment)
     }
 
-    /// After an empty read of the environment, returns `false` if the process has exited or has no variables.
+    /// Returns `true` if the environment read as empty because the process was in `exec`, so that the read should be
+    /// retried. Returns `false` if the process has exited or has no variables.
     fn was_in_exec(&self) -> bool {
         let Some(stat) = read_stat(self.pid).filter(|stat| !is_zombie(stat)) else { return false };
         // Fields 50 and 51 are the environment's start and end addresses, which are 0 until `exec` sets them.

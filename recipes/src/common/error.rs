@@ -33,6 +33,10 @@ use super::codec::CodecError;
 /// above 4 KiB once three more requests of that size have lost their connection too. It then returns `BADARGUMENTS` in
 /// [`Error::Client`] if it has verified that nothing was written, and otherwise in [`Error::Indeterminate`]. A very
 /// unreliable network can have the same effect.
+///
+/// Cancelling the call also cancels these three requests. [`Election::run`](crate::Election::run) by default cancels
+/// its work when the connection closes, and restarts it after the reconnect. Work that always makes an oversized write
+/// therefore never sees the error. To get it at once, set `max_request_bytes` to the server's limit.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {

@@ -107,7 +107,6 @@ impl IdAllocatorSharedState {
     }
 
     fn unused(&self) -> MutexGuard<'_, Range<i64>> {
-        // No code panics while holding this lock.
         self.unused.lock()
     }
 

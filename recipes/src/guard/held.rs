@@ -170,15 +170,15 @@ impl HeldResource {
         held
     }
 
-    /// Holds an ephemeral znode that was created with a GUID in its data, which `cleanup` looks for.
+    /// Creates a hold on an ephemeral znode that was created with a GUID in its data. Changes `cleanup` to identify
+    /// the znode by its czxid instead of by that GUID.
     pub(crate) fn from_marked(
         client: &Client,
         node: CreatedZnodeId,
         mut cleanup: ZnodeCleanupGuard,
         hold_options: GuardLifetimeOptions,
     ) -> Self {
-        // Identify the znode by its czxid from now on, because other clients may overwrite the data, as a revocation
-        // request does.
+        // Other clients may overwrite the data, and with it the GUID, as a revocation request does.
         let identity = ZnodeIncarnation::Known(node.czxid);
         cleanup.retarget(ZnodeCleanupTarget::Ephemeral { path: node.path.clone(), identity, unread_version: None });
         let node_loss = watch_node(client, &node);
@@ -256,11 +256,10 @@ impl HeldResource {
     /// This is the send time of the last acknowledged request, plus 90% of the negotiated session timeout, on the
     /// monotonic clock. Every acknowledged ping extends it. Returns `None` once the session has ended.
     ///
-    /// The session cannot expire and let another client take over before this time, with one exception. A server that
-    /// is partitioned from its ensemble keeps answering pings while the leader may expire the session. The session can
-    /// then expire early by at most `syncLimit` × `tickTime` plus a third of the session timeout; see
-    /// [`Client::valid_until`](menagerie_core::client::Client::valid_until). If two holders must never overlap even
-    /// then, use the [token](HeldResource::token) or `fenced()`.
+    /// The session normally cannot expire and let another client take over before this time.
+    /// [`Client::valid_until`](menagerie_core::client::Client::valid_until) lists the exceptions, such as a server that
+    /// is partitioned from its ensemble, or a session that an operator ends. If two holders must never overlap, use
+    /// the [token](HeldResource::token) or `fenced()`.
     pub fn valid_until(&self) -> Option<Instant> {
         valid_until(&self.client)
     }

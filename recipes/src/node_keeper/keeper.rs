@@ -65,8 +65,8 @@ pub(crate) struct NodeKeeper {
     outage_limit: ShutdownOutageTimeout,
     /// Whether the end of the session deletes the znode. If not, a drop must delay the closing of the client.
     is_ephemeral: bool,
-    /// Set on drop and shared with the task. Until the task has ended, they keep the client open and make a new keeper
-    /// of the same path wait.
+    /// Guards that `drop` creates, and that the task holds until it ends. The first delays closing the client, and the
+    /// second makes a new keeper of the same path wait.
     drop_guards: Arc<OnceLock<(ClientCloseDelayGuard, StoppingNodeKeeperGuard)>>,
 }
 
@@ -299,7 +299,7 @@ impl DesiredZnodeDataState {
         let Some((_, reply)) = self.waiting.pop() else { return Err(error) };
         self.is_reverting = true;
         let previous = self.latest();
-        // `NodeKeeper::set` sends under this lock, so an empty queue means that no newer update exists.
+        // `NodeKeeper::set` queues its update under this lock, so an empty queue means that no newer update exists.
         let mut reverted = self.reverted.lock();
         *reverted = self.updates.is_empty().then_some(previous);
         drop(reply.send(Err(error)));

@@ -129,8 +129,8 @@ async fn commit_batch(
         *batch = updates.iter().map(|(id, _)| *id).collect();
         let is_done = match (writers.last().copied(), &current) {
             (Some((writer, _)), Some((_, stat))) => match register.compare_and_set("", stat, &data).await {
-                // A value of another length may fit. Retry without later callers, so that a caller that repeats its
-                // oversized write cannot starve the earlier ones.
+                // Fail only the callers whose value has this length, because another length may fit. Retry without
+                // later callers, so that a caller that repeats its oversized write cannot starve the earlier ones.
                 Err(error) if is_too_large(&error) => {
                     for (id, _) in writers.iter().filter(|(_, len)| *len == data.len()) {
                         callers.reply(*id, Err(error.clone()));

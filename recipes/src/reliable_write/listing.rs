@@ -51,7 +51,6 @@ impl CoalescedChildListings {
     }
 
     fn directories(&self) -> MutexGuard<'_, BTreeMap<String, Arc<CoalescedChildListing>>> {
-        // No code panics while holding this lock.
         self.0.lock()
     }
 }

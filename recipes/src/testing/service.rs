@@ -195,8 +195,8 @@ impl TestService {
         let connections = owner.as_ref().map_or(0, |owner| owner.status().connections);
         self.close_session(credentials.ok_or("there is no session to expire")?).await?;
         if let Some(owner) = owner {
-            // Only a handshake reliably reports the expiry on ZooKeeper. An older connection is either closed already,
-            // or partitioned on purpose.
+            // Only a handshake reliably reports the expiry on ZooKeeper. A connection from before this call is either
+            // closed already, or partitioned on purpose.
             owner.reconnect_if_newer(connections);
         }
         Ok(())

@@ -79,10 +79,11 @@ impl OptimisticTxnCommitter<'_> {
         }
     }
 
-    /// Returns a znode that exists, although a read found it missing or it is among the missing znodes in `unread`.
+    /// Returns a znode that the transaction took to be missing, but that exists. Checks the missing znodes of the read
+    /// set and the paths in `unread`.
     ///
-    /// A multi creates such a znode, or probes it with a create, which an ACL or a quota can reject before `NODEEXISTS`
-    /// does. Call this after that rejection, when a lagging server has caught up.
+    /// The commit sends a create for each of them. If an ACL or a quota denies that create, the server does not report
+    /// `NODEEXISTS`, which hides the conflict. Call this after such a denial, once the server has caught up.
     async fn find_created<'a>(
         &self,
         rw_set: &'a ReadWriteSet,

@@ -85,7 +85,8 @@ impl CommitWitnessZnodeGuard {
 
     /// Returns the witness to the pool after its multi was applied.
     pub(super) fn recycle(mut self) {
-        // If the server skips version -1, the next commit fails its version check and takes another witness.
+        // The commit incremented the version. After a wraparound, a server may skip -1, which means "any version". The
+        // next commit then fails its version check and takes another witness.
         self.node.version = self.node.version.wrapping_add(1);
         self.recycle_unused();
     }

@@ -19,7 +19,7 @@ use crate::wire::quota::{self, ParseQuotaError, Quota, QuotaNodeKind};
 pub(super) struct PendingQuotaZnodeStates {
     /// Each subject's state after each pending change, oldest first. No queue is empty.
     states: BTreeMap<Arc<str>, VecDeque<ParsedQuotaZnodes>>,
-    /// The zxid and subject of each entry in `states`, in zxid order.
+    /// One element per pending change in `states`, in zxid order: its zxid, and the path that the quota applies to.
     by_zxid: VecDeque<(Zxid, Arc<str>)>,
     /// The number of quota states that the write being validated has appended to `states` and `by_zxid`. `roll_back`
     /// removes them if the write fails.
