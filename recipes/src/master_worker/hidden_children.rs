@@ -29,8 +29,9 @@ impl ChildCountCheckTimer {
         }
     }
 
-    /// Returns `true` if the check is due and the number of children of `directory` differs from the number of distinct
-    /// names in `known` and `deferred`. The caller should then list the children. Cancel safe.
+    /// Returns `true` if the check is due and `directory` has fewer children than `known` has names, or more than
+    /// `known` and `deferred` have together. A deferred name need not exist. The caller should then list the children.
+    /// Cancel safe.
     pub(super) async fn finds_mismatch<K: Ord, V>(
         &mut self,
         client: &Client,
@@ -42,9 +43,9 @@ impl ChildCountCheckTimer {
             return false;
         }
         *self = Self::new();
-        let known = known.len() + deferred.iter().filter(|name| !known.contains_key(name)).count();
+        let expected = known.len()..=known.len() + deferred.iter().filter(|name| !known.contains_key(name)).count();
         // Ignore errors: the next check repeats the request, and the watch reports the end of the session.
         let stat = client.exists(directory).await.ok().flatten();
-        stat.is_some_and(|stat| usize::try_from(stat.num_children).is_ok_and(|children| children != known))
+        stat.is_some_and(|stat| usize::try_from(stat.num_children).is_ok_and(|children| !expected.contains(&children)))
     }
 }

@@ -131,7 +131,7 @@ impl<'a> MasterTaskScheduler<'a> {
     }
 
     async fn step(&mut self) -> Result<Option<MasterDeposed>, Error> {
-        if let Some(task) = self.shrunk_repair.take() {
+        if let Some(task) = self.shrunk_repair.clone() {
             return self.write(vec![PlannedMasterWrite::Repair(task)]).await;
         }
         self.apply_events();
@@ -465,6 +465,9 @@ impl<'a> MasterTaskScheduler<'a> {
         }));
         let sent = batch.len();
         let outcome = self.writer.commit(&self.term.client, &self.term.fence(), &batch).await?;
+        if !matches!(outcome, MasterWorkerMultiOutcome::Retry) {
+            self.shrunk_repair = None;
+        }
         let committed = if matches!(outcome, MasterWorkerMultiOutcome::Committed(_)) { sent } else { 0 };
         for (index, change) in changes.iter().enumerate() {
             match change {

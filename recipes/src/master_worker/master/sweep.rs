@@ -41,6 +41,8 @@ pub(super) async fn sweep_periodically(term: &MasterTerm, directory: &str, ttl: 
             }
             _ => {}
         }
+        // The server's limit may change before the next sweep.
+        writer = SizeLimitedMultiWriter::new();
         tokio::time::sleep((ttl / SWEEPS_PER_TTL).clamp(MIN_SWEEP_INTERVAL, MAX_SWEEP_INTERVAL)).await;
     }
 }
