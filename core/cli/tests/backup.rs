@@ -37,7 +37,7 @@ fn backup_checks_the_directory_before_the_download() {
             return;
         }
         command = without_capabilities();
-        command.arg(menagerie().get_program());
+        command.arg(menagerie().get_program()).env_remove("MENAGERIE_AUTH");
     }
     let home = tempfile::tempdir().unwrap();
     std::fs::set_permissions(home.path(), Permissions::from_mode(0o300)).unwrap();

@@ -21,7 +21,8 @@ use crate::text::positive;
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Requires the super user: pass user:password in --auth-file or MENAGERIE_AUTH, or use a client \
-                  certificate.\n\nExit codes: 0 backup verified and saved, 1 no backup was saved durably, 2 bad arguments."
+                  certificate.\n\nExit codes: 0 backup verified and saved, 1 no backup was saved durably, \
+                  2 bad arguments."
 )]
 pub struct BackupCliOptions {
     /// Regular file to write, not a link or a pipe; an existing file is replaced only once the new backup is complete

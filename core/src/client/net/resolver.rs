@@ -53,6 +53,8 @@ impl HostResolver {
     /// lookups of this name and of all other known names fail or are slow.
     ///
     /// If only this name fails, its server was probably removed, and another ensemble's server may have its address.
+    /// The addresses are kept for a later outage all the same: behind a caching resolver, an outage also starts with
+    /// one failing name.
     pub(crate) async fn resolve_or_last_known(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
         let channel = self.channel(name);
         if channel.borrow().addresses.is_empty() {
@@ -61,17 +63,10 @@ impl HostResolver {
         let mut lookup = pin!(self.resolve(name));
         let result = timeout(LOOKUP_TIMEOUT, &mut lookup).await;
         if matches!(result, Ok(Ok(_))) || self.resolves_another_name(name).await {
-            let result = match result {
+            return match result {
                 Ok(completed) => completed,
                 Err(_slow) => lookup.await,
             };
-            // Forget the addresses of a removed server, so that a later DNS outage does not bring them back.
-            return result.inspect_err(|_| {
-                channel.send_if_modified(|state| {
-                    state.addresses.clear();
-                    false
-                });
-            });
         }
         let mut has_warned = false;
         channel.send_if_modified(|state| {
@@ -219,7 +214,6 @@ mod tests {
             };
             let (found, ()) = tokio::join!(resolver.resolve_or_last_known("zk-1"), answer);
             assert_eq!(found.ok(), (!is_dns_up).then(|| addresses.clone()));
-            assert_eq!(removed.borrow().addresses.is_empty(), is_dns_up, "a later outage must not restore the address");
         }
     }
 

@@ -333,7 +333,7 @@ fn shell_logs_in_with_a_password_from_a_file_or_the_environment() -> TestResult 
         shell.current_dir(&directory).env("MENAGERIE_PASSWORD", "ann-secret");
         shell.args(["cli", "--server", &server.connect_string()]).args(arguments.split(' '));
         let output = process::combined_output(&mut shell)?;
-        assert!(output.starts_with(expected), "{arguments}: {output}");
+        assert!(output.starts_with(expected) && output.is_empty() == expected.is_empty(), "{arguments}: {output}");
     }
     Ok(())
 }
