@@ -188,7 +188,7 @@ impl ConnectionHandle {
         self.outbox.push(outgoing);
     }
 
-    /// Restarts the time after which a blocked socket counts as stalled. Call this when it blocks or makes progress.
+    /// Restarts the timeout after which a blocked socket counts as stalled. Call this when a write blocks or proceeds.
     pub(crate) fn reset_stall_deadline(&self) {
         self.stall_deadline_ms.store(self.clock.monotonic_ms() + STALL_TIMEOUT_MS, Ordering::Relaxed);
     }

@@ -117,10 +117,9 @@ impl ConnectionIdentityRateLimits {
 
     /// Looks up the limits of a client with `ids`. The super user has none, so that it can always remove a limit.
     pub(crate) fn select(&mut self, table: &IdentityRateLimitTable, ids: &[Id]) {
-        self.release_slot();
         let table = table.schedules.lock();
         self.generation = table.generation;
-        self.schedules.clear();
+        let mut schedules = Vec::new();
         if !table.by_identity.is_empty() && ids.iter().all(|id| id.scheme != "super") {
             // Operators copy identities from reports, which shorten long names, so match that form too.
             let spellings = |id: &Id| {
@@ -130,7 +129,12 @@ impl ConnectionIdentityRateLimits {
             let mut identities: Vec<String> = ids.iter().flat_map(spellings).collect();
             identities.sort_unstable();
             identities.dedup();
-            self.schedules.extend(identities.iter().filter_map(|identity| table.by_identity.get(identity).cloned()));
+            schedules.extend(identities.iter().filter_map(|identity| table.by_identity.get(identity).cloned()));
+        }
+        // Keep the reserved slot if the same limits apply. Reserving again would yield the identity's last slot.
+        if !schedules.iter().map(Arc::as_ptr).eq(self.schedules.iter().map(Arc::as_ptr)) {
+            self.release_slot();
+            self.schedules = schedules;
         }
     }
 
@@ -151,7 +155,7 @@ impl ConnectionIdentityRateLimits {
         if wait_ms > 0 { Err(wait_ms) } else { Ok(()) }
     }
 
-    /// Cancels the time slot that was reserved for this connection's next request, if any.
+    /// Drops this connection's reservation, if any, and moves each limiter's next free slot one interval earlier.
     ///
     /// Each reservation delays the identity's later requests by one interval, so the unused reservations of clients
     /// that keep reconnecting would add up.
@@ -224,6 +228,21 @@ mod tests {
         }
         // The first connection also gets the burst of 100 ms.
         assert_eq!(connections.map(|(_, admitted)| admitted), [511, 499]);
+    }
+
+    /// Regression test: any change of the limits moved all waiting connections of an identity to its last slot.
+    #[test]
+    fn unrelated_limit_does_not_move_reserved_slots() {
+        let table = table(&[("sasl:app", 1)]);
+        let mut connections = [(); 4].map(|()| connection(&table, &[("sasl", "app")]));
+        let waits = connections.each_mut().map(|limits| limits.try_admit(5_000));
+        assert_eq!(waits, [Ok(()), Err(900), Err(1_900), Err(2_900)]);
+        let other = IdentityRateLimit { identity: "sasl:other".to_owned(), per_second: 5 };
+        table.update([table.current(), vec![other]].concat(), 5_000);
+        for (limits, wait) in connections.iter_mut().zip(waits).skip(1) {
+            limits.select(&table, &[Id::new("sasl", "app")]);
+            assert_eq!(limits.try_admit(5_000), wait);
+        }
     }
 
     #[test]
