@@ -285,6 +285,19 @@ pub struct ActivityReportClientInfo {
     pub identity: Option<String>,
 }
 
+impl ActivityReportClientInfo {
+    /// Completes a path's main writer with `other`, the writer that a member with less traffic reports for that path.
+    /// Only the member that a client is connected to knows its address. If session ids are hidden, the writers cannot
+    /// be distinguished, so the first known address wins.
+    pub fn merge_writer(&mut self, other: Self) {
+        if *self == Self::default()
+            || (self.address.is_none() && other.address.is_some() && self.session == other.session)
+        {
+            *self = other;
+        }
+    }
+}
+
 /// The traffic of one session.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

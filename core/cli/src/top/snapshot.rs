@@ -88,7 +88,7 @@ impl<'a> EnsembleOverview<'a> {
 }
 
 /// Adds up the members' rates for each path, and sorts the paths by requests plus watch events. The other fields come
-/// from the busiest entry, except that a writer with a known address is preferred.
+/// from the busiest entry, except that another entry may supply the writer or its address.
 fn merge_paths(mut entries: Vec<PathTrafficEntry>) -> Vec<PathTrafficEntry> {
     let by_weight =
         |a: &PathTrafficEntry, b: &PathTrafficEntry| b.rates.messages_per_s().total_cmp(&a.rates.messages_per_s());
@@ -98,8 +98,9 @@ fn merge_paths(mut entries: Vec<PathTrafficEntry>) -> Vec<PathTrafficEntry> {
         if let Some(sum) = merged.iter_mut().find(|sum| sum.path == entry.path && sum.is_subtree == entry.is_subtree) {
             sum.rates += entry.rates;
             sum.own_rates += entry.own_rates;
-            // Only the member that the writer is connected to knows its address.
-            sum.writer = [sum.writer.take(), entry.writer].into_iter().flatten().min_by_key(|it| it.address.is_none());
+            if let Some(writer) = entry.writer {
+                sum.writer.get_or_insert_default().merge_writer(writer);
+            }
         } else {
             merged.push(entry);
         }

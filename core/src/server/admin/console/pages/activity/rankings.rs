@@ -144,7 +144,7 @@ fn paths(request: &ConsoleRequest, hitters: &[(&ConsoleMemberStatus, &TrafficRan
 }
 
 /// Adds up the rates of the rows with the same path, which come from different members. The other fields come from the
-/// row with the most messages, except that a client with a known address is preferred.
+/// row with the most messages, except that another row may supply the writer or its address.
 fn merge_by_path(rows: impl Iterator<Item = TrafficRow>) -> Vec<TrafficRow> {
     let mut rows: Vec<_> = rows.collect();
     rows.sort_by(|left, right| right.rates.messages_per_s().total_cmp(&left.rates.messages_per_s()));
@@ -153,10 +153,7 @@ fn merge_by_path(rows: impl Iterator<Item = TrafficRow>) -> Vec<TrafficRow> {
         if let Some(sum) = merged.get_mut(&row.path) {
             sum.rates += row.rates;
             sum.is_subtree |= row.is_subtree;
-            // Only the member that a path's writer is connected to knows the writer's address.
-            if sum.client.address.is_none() && row.client.address.is_some() {
-                sum.client = row.client;
-            }
+            sum.client.merge_writer(row.client);
         } else {
             merged.insert(row.path.clone(), row);
         }
@@ -253,4 +250,26 @@ fn client(details: &ActivityReportClientInfo) -> Html {
 
 fn path(path: Option<&str>) -> Html {
     html! { @if let Some(path) = path { (path_link("tree", path, path)) } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression test: a minor writer replaced the main one, because only the minor writer's row had an address.
+    #[test]
+    fn merged_path_keeps_the_writer_of_its_busiest_row() {
+        let client = |session: &str, address: Option<&str>| ActivityReportClientInfo {
+            session: Some(session.to_owned()),
+            address: address.map(str::to_owned),
+            identity: None,
+        };
+        let rows = [(5_000.0, "0xa", None), (51.0, "0xb", Some("b:1")), (10.0, "0xa", Some("a:1"))];
+        let rows = rows.map(|(requests_per_s, session, address)| TrafficRow {
+            client: client(session, address),
+            rates: TrafficRates { requests_per_s, ..TrafficRates::default() },
+            ..TrafficRow::default()
+        });
+        assert_eq!(merge_by_path(rows.into_iter())[0].client, client("0xa", Some("a:1")));
+    }
 }
