@@ -124,6 +124,19 @@ async fn import_never_writes_a_masked_digest() {
     shell.run("stat /b", 1);
 }
 
+/// Regression test: `import -o` overwrote a quota's usage and the member list with the exported values.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_keeps_the_data_that_the_servers_maintain() {
+    let shell = CliFixture::start().await;
+    shell.run_all(&["create /a", "setquota -n 5 /a", "export /zookeeper/quota quota.jsonl", "create /a/b"]);
+    shell.run("import -o quota.jsonl", 0);
+    let usage = stdout(&shell.run("listquota /a", 0));
+    assert!(usage.contains("count=2"), "{usage}");
+    shell.run_all(&["create /config server.9=other:1:2 world:anyone:r", "export /config config.jsonl"]);
+    let summary = stdout(&shell.run("import -n -o config.jsonl /zookeeper/config", 0));
+    assert!(summary.contains("1 unchanged"), "{summary}");
+}
+
 /// Regression test: without read permission, `export -f` replaced the previous export with one that had no znodes.
 #[tokio::test(flavor = "multi_thread")]
 async fn denied_export_keeps_the_previous_file() {

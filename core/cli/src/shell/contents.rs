@@ -4,6 +4,10 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use menagerie_core::client::{Call, Client, Error, TreeWalk, VisitedNode};
+use menagerie_core::replica::rate_limits::LIMITS_PATH;
+use menagerie_core::state::tree::CONFIG_PATH;
+use menagerie_core::wire::path::parent;
+use menagerie_core::wire::quota::{self, QuotaNodeKind};
 use menagerie_core::wire::{Acl, ErrorCode, Stat};
 
 /// Maximum number of znodes whose data and ACL requests are in flight.
@@ -122,6 +126,19 @@ impl ZnodeContentsWalk {
 pub(super) fn is_system(client: &Client, path: &str) -> bool {
     let complete = client.complete_path(path);
     complete.strip_prefix("/zookeeper").is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Returns whether `path` is a rate limit or their directory. Servers stop enforcing all limits once the ACL of that
+/// directory has changed.
+pub(super) fn is_rate_limit(client: &Client, path: &str) -> bool {
+    let complete = client.complete_path(path);
+    complete == LIMITS_PATH || parent(&complete) == LIMITS_PATH
+}
+
+/// Returns whether the servers write the data of `path` themselves: it is the member list or the usage of a quota.
+pub(super) fn is_maintained_by_servers(client: &Client, path: &str) -> bool {
+    let complete = client.complete_path(path);
+    complete == CONFIG_PATH || matches!(quota::subject(&complete), Some((_, QuotaNodeKind::Stats)))
 }
 
 /// Returns whether `acl` has a digest that the server masked as `x` for a session without admin permission.

@@ -326,6 +326,15 @@ fn shell_logs_in_with_a_password_from_a_file_or_the_environment() -> TestResult 
         // Regression test: this also changed the ACL of `/zookeeper/limits`, which disabled all limits.
         ("--auth-file auth setAcl -R / world:anyone:cdrwa", ""),
         ("--auth-file auth listlimits", "ip:10.0.0.7 5/s\n"),
+        // Regression test: so did the temporary ACL of an import.
+        ("--auth-file auth export /zookeeper/limits limits.jsonl", "exported "),
+        ("--auth-file auth deleteall /zookeeper/limits", ""),
+        ("--auth-file auth import limits.jsonl", "created "),
+        ("--auth-file auth listlimits", "ip:10.0.0.7 5/s\n"),
+        ("--auth-file auth export /zookeeper/limits/ip:10.0.0.7 one.jsonl", "exported "),
+        ("--auth-file auth deleteall /zookeeper/limits", ""),
+        ("--auth-file auth import -p one.jsonl", "created "),
+        ("--auth-file auth listlimits", "ip:10.0.0.7 5/s\n"),
         ("--login digest:super dellimit ip:10.0.0.7", "error: Only the super user may do this. "),
         ("--login sasl:ann dellimit ip:10.0.0.7", "ip:10.0.0.7 is no longer limited.\n"),
     ] {

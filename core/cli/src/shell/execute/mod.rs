@@ -17,9 +17,10 @@ mod znode;
 use std::io;
 
 use menagerie_core::client::{Client, CreateOptions, Error};
+use menagerie_core::wire::Acl;
 
 use super::command::ShellCommand;
-use super::contents::is_denied;
+use super::contents::{is_denied, is_rate_limit};
 use super::error::ShellError;
 use super::options::ShellOptions;
 use super::output::{ShellOutputSettings, ShellOutputWriter};
@@ -148,7 +149,12 @@ async fn sync_unless_read_only(client: &Client, path: &str) -> Result<(), Error>
 ///
 /// The server checks the parent's ACL before existence, so `NOAUTH` is ignored if the znode turns out to exist.
 async fn create_if_missing(client: &Client, path: &str) -> Result<(), Error> {
-    match client.create(path, "", CreateOptions::default()).await {
+    let mut options = CreateOptions::default();
+    if is_rate_limit(client, path) {
+        // Servers enforce the limits only if their directory was created with this ACL.
+        options = options.acl(Acl::read_only());
+    }
+    match client.create(path, "", options).await {
         Ok(_) => Ok(()),
         Err(error) if error.is_node_exists() => Ok(()),
         Err(error) if is_denied(&error) => client.exists(path).await?.map(|_| ()).ok_or(error),

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use menagerie_core::client::{Client, CreateOptions, Error, Version};
 use menagerie_core::inspect::text::hex_dump;
-use menagerie_core::replica::rate_limits::LIMITS_PATH;
-use menagerie_core::wire::path::{join, parent};
+use menagerie_core::wire::path::join;
 use menagerie_core::wire::{Acl, ErrorCode, Stat};
 use serde_json::json;
 
 use super::super::command::ZnodeDataFormat;
+use super::super::contents::is_rate_limit;
 use super::super::format;
 use super::super::json::{self, StatJson, ZnodeDataJson, ZnodeJson};
 use super::super::watches::ShellWatchTrigger;
@@ -204,13 +204,8 @@ impl ShellCommandRunner<'_> {
         // A lagging server would omit recent znodes, which would keep their ACLs.
         self.client.sync(path).await?;
         let mut walk = self.client.walk(path);
-        let is_rate_limit = |path: &str| {
-            let path = self.client.complete_path(path);
-            path == LIMITS_PATH || parent(&path) == LIMITS_PATH
-        };
         while let Some(node) = walk.next().await.transpose()? {
-            // Servers stop enforcing the rate limits once the ACL of their directory has changed.
-            if is_rate_limit(&node.path) && !is_rate_limit(path) {
+            if is_rate_limit(self.client, &node.path) && !is_rate_limit(self.client, path) {
                 continue;
             }
             // Like the walk, skip a descendant that another client has deleted meanwhile.

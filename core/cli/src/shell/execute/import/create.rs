@@ -9,7 +9,7 @@ use menagerie_core::client::{Call, CreateOptions, CreatedNode, Error, Version};
 use menagerie_core::wire::path::parent;
 use menagerie_core::wire::{Acl, ErrorCode, Perms, Stat};
 
-use super::super::super::contents::has_masked_digest;
+use super::super::super::contents::{has_masked_digest, is_maintained_by_servers, is_rate_limit};
 use super::super::super::progress::show_totals;
 use super::super::super::record::ExportedZnode;
 use super::super::diff::may_differ_only_in_masked_digests;
@@ -78,7 +78,8 @@ impl SubtreeImport<'_> {
             options = options.ttl(Duration::from_millis(ttl));
         }
         if acl != Acl::open() {
-            options = options.acl(self.interim_acl.clone().unwrap_or_else(|| acl.to_vec()));
+            let interim_acl = self.interim_acl.clone().filter(|_| !is_rate_limit(self.client, path));
+            options = options.acl(interim_acl.unwrap_or_else(|| acl.to_vec()));
         }
         ZnodeImportCall::Create(self.client.create_nullable(path, data, options))
     }
@@ -143,7 +144,7 @@ impl SubtreeImport<'_> {
             self.fail(index, &format!("{path} already exists and is ephemeral; delete it, and import again"));
             return Ok(());
         }
-        if existing == data {
+        if existing == data || is_maintained_by_servers(self.client, path) {
             self.count(index, ZnodeImportOutcome::Unchanged);
             return Ok(());
         }
