@@ -94,7 +94,7 @@ impl DiskSpaceBudget {
         self.fits_in_reserve_of(&self.probe.log_dir, bytes)
     }
 
-    /// Returns whether both file systems have the minimum of [`Self::fits_in_reserve`] left, to move files aside.
+    /// Returns whether both file systems have enough space and inodes to move the old files aside for a snapshot.
     pub(super) fn can_install_snapshot(&self) -> bool {
         self.fits_in_reserve(0) && self.fits_in_reserve_of(&self.probe.snapshot_dir, 0)
     }
@@ -140,8 +140,8 @@ impl DiskSpaceBudget {
         self.allowance = self.allowance.saturating_sub(bytes);
     }
 
-    /// Reserves space for a snapshot, or returns `None` if it does not fit above `minFreeDiskInKb`. Assumes that it is
-    /// as large as the previous one, but within `expected_bytes`. Calls `purge` before refusing.
+    /// Reserves space for a snapshot, or returns `None` if it does not fit above `minFreeDiskInKb`. Estimates its size
+    /// as that of the previous one, clamped to `expected_bytes`. Calls `purge` before refusing.
     pub(crate) fn admit_snapshot(
         &mut self,
         expected_bytes: RangeInclusive<u64>,

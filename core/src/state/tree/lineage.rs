@@ -11,7 +11,7 @@ use super::arena::ROOT;
 use super::node::{NodeKind, StoredNode};
 use crate::wire::Zxid;
 
-/// The subtree that each server maintains by itself, without transactions.
+/// The system subtree. Each server changes parts of it, such as the config and quota usage, without transactions.
 const SYSTEM_PATH: &str = "/zookeeper";
 
 /// How a snapshot relates to the committed part of a tree.
