@@ -317,7 +317,12 @@ async fn first_touch(client: &Client, child: &str, ttl: Duration) -> Result<(), 
         let options = || CreateOptions::new(CreateMode::Persistent).ttl(ttl);
         let replace = || client.multi().delete(child, Version::Any).create(child, "", options()).commit();
         if let Err(error) = until_answered(replace).await {
-            warn!(child, %error, "cannot replace the child of a TTL znode; the znode may expire if the TTL was raised");
+            warn!(
+                child,
+                %error,
+                "cannot recreate a TTL znode's keep-alive child with the configured TTL; if the child's old TTL is \
+                 shorter, both znodes may expire between refreshes"
+            );
         }
     }
     Ok(())

@@ -315,8 +315,8 @@ impl ReceivedSnapshotStore for DiskReceivedSnapshotStore {
             tracing::warn!(
                 link,
                 path,
-                "the leader's snapshot conflicts with a znode that this member has committed; refusing it unless \
-                 this member may have lost data"
+                "the leader's snapshot contradicts the Stat or the children that this member has committed for a \
+                 znode; a later message says whether the snapshot is refused or accepted"
             );
             let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
         }
