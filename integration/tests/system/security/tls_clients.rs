@@ -278,7 +278,9 @@ async fn stalled_handshakes_time_out_and_release_their_permits() -> TestResult {
         let _ = stranger.read_to_end(&mut Vec::new()).await;
     }
     secured.connect_as("bob").await?;
-    assert_eq!(secured.server.counter("outstanding_tls_handshake")?, 0);
+    // The server closes a handshake's socket before it releases the permit, so the count can lag behind.
+    let is_released = async || Ok(secured.server.counter("outstanding_tls_handshake")? == 0);
+    assert!(wait::until_async(Duration::from_mins(1), is_released).await?, "a handshake permit has leaked");
     Ok(())
 }
 
