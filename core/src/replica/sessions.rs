@@ -500,7 +500,8 @@ impl Replica {
         self.leading.close_queue.in_flight_work += work;
     }
 
-    /// Starts tracking all known sessions with their first timeout, and resumes any close that an earlier leader began.
+    /// Starts tracking all known sessions with the timeout that each was created with, and resumes any close that an
+    /// earlier leader began.
     pub(super) fn track_sessions(&mut self) {
         for (session, timeout_ms) in self.shared.sessions() {
             self.clients.sessions.open(session, u64::try_from(timeout_ms).unwrap_or(0), self.now.monotonic_ms);

@@ -85,7 +85,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
         while !stop.is_requested() {
             let mut changed = pin!(backlog.changed());
             changed.as_mut().enable();
-            // Continue after a stop, because `fill` may already have started a claim.
+            // If `stop` cancels `fill`, do not return yet: a claim that `fill` has started must complete.
             let due_in = stop.run_until_requested(self.fill(&client, &backlog)).await.transpose()?.flatten();
             let Some(first) = self.claims.front_mut() else {
                 stop.run_until_requested(consumer.wait(&backlog, changed, due_in)).await;

@@ -150,7 +150,7 @@ impl RestoreToServersArgs {
                     format!("the member list of {url} changed during the upload; check --server, and try again");
                 return Err(BackupCommandError::WrongServers(reason));
             }
-            // Such a member would refuse the commit, after others have accepted it.
+            // A member that is already in the new epoch would refuse the commit, after others have accepted it.
             if status.epoch >= zxid.epoch() {
                 let reason = format!("{url} reached epoch {} during the upload; raise --epochs-ahead", status.epoch);
                 return Err(BackupCommandError::WrongServers(reason));

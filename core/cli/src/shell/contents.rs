@@ -128,8 +128,8 @@ pub(super) fn is_system(client: &Client, path: &str) -> bool {
     complete.strip_prefix("/zookeeper").is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Returns whether `path` is a rate limit or their directory. Servers stop enforcing all limits once the ACL of that
-/// directory has changed.
+/// Returns whether `path` is `/zookeeper/limits` or one of its children. Servers stop enforcing all rate limits once
+/// the ACL of that directory has changed.
 pub(super) fn is_rate_limit(client: &Client, path: &str) -> bool {
     let complete = client.complete_path(path);
     complete == LIMITS_PATH || parent(&complete) == LIMITS_PATH

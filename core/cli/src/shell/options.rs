@@ -68,7 +68,7 @@ Examples:
 
 The single-dash options of zkCli.sh work too: -server, -timeout, -client-configuration, -waitforconnection.
 
-Exit codes: 0 success, 1 the command was rejected, 2 usage error, 3 no connection or connection lost.
+Exit codes: 0 success, 1 the command was rejected, 2 usage error, 3 no connection or unknown outcome.
 From a pipe, all commands run, and the exit code is that of the last one that failed.
 If no server is reachable for a session timeout, the rest is skipped and the exit code is 3.
 

@@ -96,7 +96,7 @@ async fn sweep(
     delete_in_batches(term, writer, directory, &prefix, expired).await
 }
 
-/// Commits each item of `rest`, the deletes for one child of `directory`, in multis that start with `prefix`.
+/// Deletes children of `directory` in multis that start with `prefix`. `rest` has one list of operations per child.
 async fn delete_in_batches(
     term: &MasterTerm,
     writer: &mut SizeLimitedMultiWriter,

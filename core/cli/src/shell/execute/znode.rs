@@ -205,6 +205,7 @@ impl ShellCommandRunner<'_> {
         self.client.sync(path).await?;
         let mut walk = self.client.walk(path);
         while let Some(node) = walk.next().await.transpose()? {
+            // A new ACL would disable the rate limits, so change theirs only if the user has named them.
             if is_rate_limit(self.client, &node.path) && !is_rate_limit(self.client, path) {
                 continue;
             }
